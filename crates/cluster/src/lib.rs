@@ -10,10 +10,5 @@ pub mod membership;
 pub mod topology;
 pub mod transport;
 
-use coterie_base::{aside, clock, lasting, lock, seams, system, wakeups};
-use coterie_config::{config, tls};
-use coterie_disk::wal;
-use coterie_order as order;
-
 #[cfg(test)]
 coterie_base::unit_tests!();

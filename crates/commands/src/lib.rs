@@ -10,16 +10,5 @@ pub mod import;
 #[cfg(test)]
 mod tests;
 
-use coterie_base::{aside, clock, lock, long_double, system, text, version};
-use coterie_cluster::{topology, transport};
-use coterie_config::{acl, config, service};
-use coterie_disk::wal;
-use coterie_engine::engine;
-use coterie_executor::{executor, node};
-use coterie_feeds::{changes, redis_replication, regions};
-use coterie_lua::lua;
-use coterie_replication::replication;
-use coterie_store::{rdb, store};
-
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -10,8 +10,5 @@ pub mod config;
 pub mod service;
 pub mod tls;
 
-use coterie_base::{events, lock, redis_version, system, text, version};
-use coterie_disk::wal;
-
 #[cfg(test)]
 coterie_base::unit_tests!();

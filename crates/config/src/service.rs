@@ -14,8 +14,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use coterie_base::system::calls;
+
 use crate::config::{Config, ConfigError, Loaded, Supervisor};
-use crate::system::calls;
 
 /// Environment variable that marks a process started by [`detach`]. Its standard input is a socket: it reads the
 /// parent's input from there, and reports to it whether the start succeeded.

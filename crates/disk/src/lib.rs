@@ -7,7 +7,5 @@
 pub mod tier;
 pub mod wal;
 
-use coterie_base::{histogram, lasting, lock, seams, system, version, wakeups};
-
 #[cfg(test)]
 coterie_base::unit_tests!();

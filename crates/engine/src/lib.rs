@@ -9,11 +9,5 @@
 
 pub mod engine;
 
-use coterie_base::{allocator, clock, lasting, lock, seams, wakeups};
-use coterie_config::config;
-use coterie_disk::{tier, wal};
-use coterie_order as order;
-use coterie_store::{rdb, store};
-
 #[cfg(test)]
 coterie_base::unit_tests!();

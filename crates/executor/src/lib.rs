@@ -10,15 +10,5 @@
 pub mod executor;
 pub mod node;
 
-use coterie_base::{allocator, aside, clock, histogram, lasting, lock, seams, system, wakeups};
-use coterie_cluster::{topology, transport};
-use coterie_config::{acl, config, tls};
-use coterie_disk::{tier, wal};
-use coterie_engine::engine;
-use coterie_lua::lua;
-use coterie_order as order;
-use coterie_replication::replication;
-use coterie_store::{rdb, store};
-
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -12,16 +12,5 @@ pub mod redis_replication;
 pub mod regions;
 pub mod staged_copy;
 
-use coterie_base::{aside, clock, lock, seams};
-use coterie_cluster::topology;
-use coterie_config::{acl, config, tls};
-use coterie_disk::{tier, wal};
-use coterie_engine::engine;
-use coterie_executor::{executor, node};
-use coterie_lua::lua;
-use coterie_order as order;
-use coterie_replication::replication;
-use coterie_store::{rdb, store};
-
 #[cfg(test)]
 coterie_base::unit_tests!();

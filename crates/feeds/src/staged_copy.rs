@@ -8,15 +8,14 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_disk::wal::SystemFiles;
-use coterie_disk::wal::durable;
+use coterie_base::aside::aside;
+use coterie_disk::wal::{SystemFiles, durable};
+use coterie_engine::engine::Engine;
+use coterie_executor::node::Node;
 use serde::{Deserialize, Serialize};
-
-use crate::aside::aside;
-use crate::engine::Engine;
-use crate::node::Node;
 
 const HEAD_BYTES: usize = 8;
 const UNFINISHED: &str = "unfinished";

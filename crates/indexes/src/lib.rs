@@ -8,11 +8,3 @@
 #![allow(rustdoc::private_intra_doc_links)]
 
 pub mod indexes;
-
-use coterie_base::{aside, lock, seams};
-use coterie_config::{acl, config};
-use coterie_disk::wal;
-use coterie_executor::{executor, node};
-use coterie_order as order;
-use coterie_replication::replication;
-use coterie_store::store;

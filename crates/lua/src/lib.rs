@@ -6,8 +6,5 @@
 
 pub mod lua;
 
-use coterie_base::{lock, redis_version};
-use coterie_disk::wal;
-
 #[cfg(test)]
 coterie_base::unit_tests!();

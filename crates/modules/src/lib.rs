@@ -5,8 +5,3 @@
 //! This crate is internal, and may change in any version.
 
 pub mod modules;
-
-use coterie_base::seams;
-use coterie_engine::engine;
-use coterie_executor::{executor, node};
-use coterie_store::store;

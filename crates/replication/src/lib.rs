@@ -9,13 +9,5 @@
 
 pub mod replication;
 
-use coterie_base::{allocator, aside, clock, lasting, lock, seams};
-use coterie_cluster::{topology, transport};
-use coterie_config::config;
-use coterie_disk::{tier, wal};
-use coterie_engine::engine;
-use coterie_order as order;
-use coterie_store::store;
-
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -10,15 +10,5 @@
 pub mod api;
 pub mod server;
 
-use coterie_base::{allocator, aside, lasting, lock, seams, system, text, wakeups};
-use coterie_cluster::{topology, transport};
-use coterie_config::{acl, config, tls};
-use coterie_disk::tier;
-use coterie_executor::{executor, node};
-use coterie_feeds::changes;
-use coterie_order as order;
-use coterie_replication::replication;
-use coterie_store::store;
-
 #[cfg(test)]
 coterie_base::unit_tests!();

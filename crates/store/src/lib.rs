@@ -10,9 +10,5 @@
 pub mod rdb;
 pub mod store;
 
-use coterie_base::{allocator, lock, seams};
-use coterie_disk::{tier, wal};
-use coterie_order as order;
-
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -1,11 +1,12 @@
 //! The doctor's checks of a cluster over distant sites.
 
+use coterie_config::config::ROUND_TRIP_MAX_MS;
+
 use super::cluster::Heard;
 use super::finding::Finding;
 use super::finding::Severity::{Note, Warning};
 use super::text::{escaped, short};
 use super::topology::Topology;
-use crate::config::ROUND_TRIP_MAX_MS;
 
 /// The timers have this much room at any setting.
 const SLACK_MS: u64 = 15;

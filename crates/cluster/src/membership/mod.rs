@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_protocol::NodeId;
 use tokio::sync::watch;
 
 pub use detector::{Detector, LARGEST_DATAGRAM, TICK};
 
-use crate::lasting::lasting;
+use coterie_base::lasting::lasting;
+
 use crate::transport::{Service, Ticks, Transport};
 
 /// A member that was heard on its link within this time is not down, whatever others report. It guarantees that a

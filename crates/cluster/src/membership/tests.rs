@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coterie_base::clock::Clock;
 use coterie_harness::free_port;
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 
 use super::{Liveness, Membership, SILENCE, judge};
-use crate::clock::Clock;
 use crate::transport::{CallId, Handler, Inbound, Options, Secret, Service, Transport};
 
 #[derive(Default)]

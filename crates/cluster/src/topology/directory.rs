@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use coterie_config::config::Config;
+
 use super::Marker;
-use crate::config::Config;
 
 /// Returns the directory of the topology's files within a data directory.
 pub fn directory(data: &Path) -> PathBuf {

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use coterie_config::config::{Layout, Redirect};
 use coterie_protocol::NodeId;
 
 use super::{Entries, MemberState, Topic, Topology};
-use crate::config::{Layout, Redirect};
 
 /// Name of the entry.
 pub const NAME: &[u8] = b"layout";

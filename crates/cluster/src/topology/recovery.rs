@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use coterie_order::{Choice, NodeSet, Sets, Standing, choose};
 use coterie_protocol::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::state::{MemberState, Placement, Step, Topology};
-use crate::order::{Choice, NodeSet, Sets, Standing, choose};
 use crate::transport::endpoint::encode;
 
 /// Number of epochs that a recovery skips. Clients may know epochs that the survivors never heard of.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use coterie_disk::wal::Durability;
 use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Quorum};
 use serde::{Deserialize, Serialize};
 
 use super::common::Common;
-use crate::wal::Durability;
 
 /// The members of a cluster, the replicas of each partition and the replication policies, as of one epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,10 +4,9 @@
 
 use std::net::SocketAddr;
 
+use coterie_base::aside::aside;
+use coterie_base::system::calls;
 use coterie_protocol::internal::{Reason, Refusal};
-
-use crate::aside::aside;
-use crate::system::calls;
 
 /// Checks that the peer belongs to this process's account, which could read the data directory anyway.
 pub(super) async fn check_peer(own: SocketAddr, peer: SocketAddr) -> Result<(), Refusal> {

@@ -5,13 +5,13 @@
 //! is *idle*.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::clock;
 use tokio::sync::Notify;
 use tokio::time::Interval;
-
-use crate::clock;
 
 /// Interval of an idle node's timers. Peers count a connection as alive for at least 750 ms after a ping.
 pub const IDLE_PERIOD: Duration = Duration::from_millis(500);

@@ -4,14 +4,14 @@
 //! that has acknowledged since, and would lock it out.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::internal::handshake::Introduction;
 use coterie_protocol::internal::{Reason, Refusal};
 use tokio::time::Instant;
-
-use crate::lock::Mutex;
 
 /// Time after a refusal in which frames may still arrive from an original that had ended before. A member that has restarted at
 /// another address is no copy.

@@ -6,9 +6,10 @@ use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::lock::{Mutex, place};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use coterie_base::lock::{Mutex, place};
+use coterie_config::config::doors;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::datagram::{self, HEADER, Header, ReplayWindow};
 
@@ -17,7 +18,6 @@ use super::error::DatagramError;
 use super::handshake::PeerIdentity;
 use super::refusals::Refused;
 use super::traffic::Counts;
-use crate::config::doors;
 
 /// Sends and verifies datagrams, with what is known of the peers from their handshakes.
 pub(super) struct Datagrams {

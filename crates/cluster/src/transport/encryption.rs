@@ -3,12 +3,12 @@
 use std::io;
 use std::net::IpAddr;
 
+use coterie_config::tls::{Certificates, Failure, HANDSHAKE};
 use coterie_protocol::internal::handshake::Side;
 use coterie_protocol::internal::{Reason, Refusal};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 
 use super::error::Ended;
-use crate::tls::{Certificates, Failure, HANDSHAKE};
 
 /// The receiving half of a connection, with or without TLS.
 pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Sync + Unpin>;

@@ -3,7 +3,10 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use coterie_base::seams::TcpStream;
 use coterie_base::strand::Socket;
+use coterie_config::config::doors;
+use coterie_config::tls::Certificates;
 use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Purpose, Side, Transcript, clock_offset_ms,
 };
@@ -17,9 +20,6 @@ use super::error::Ended;
 use super::stream::{FrameReader, Silence};
 use super::traffic::Traffic;
 use super::{Shared, account};
-use crate::config::doors;
-use crate::seams::TcpStream;
-use crate::tls::Certificates;
 
 /// A peer whose handshake succeeded.
 #[derive(Clone, Debug)]

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::lock::{Mutex, place};
 use bytes::Bytes;
-use coterie_base::strand;
+use coterie_base::lock::{Mutex, place};
+use coterie_base::seams::TcpStream;
+use coterie_base::{clock, strand};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
 use coterie_protocol::internal::{Frame, Kind, Reason, Refusal, Service};
@@ -24,8 +25,6 @@ use super::session::{UNASKED, ticks};
 use super::stream::{FrameReader, Silence, farewell, write_queued};
 use super::traffic::{Counts, Traffic};
 use super::{CallId, Handler, Options, Shared};
-use crate::clock;
-use crate::seams::TcpStream;
 
 /// The queue is not counted as working memory, so further replies wait where they are.
 const HIGH_WATER_BYTES: usize = 4 << 20;
@@ -211,7 +210,7 @@ impl Inbound {
             &self.traffic,
             stuck_after
         ));
-        let ended = crate::seams::select! {
+        let ended = coterie_base::seams::select! {
             ended = self.read(shared, &mut reader) => ended,
             ended = self.watch(shared) => ended,
             ended = &mut writing => return ended,

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
 use coterie_base::strand;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
@@ -334,8 +335,8 @@ impl Link {
             // Waits at least for the shortest pause, even after `retry_now`: otherwise two nodes could make each other
             // redial without end.
             sleep(options.backoff.min(pause)).await;
-            crate::seams::select! {
-                () = sleep(pause.mul_f64(crate::seams::random_range(0.5..1.0))) => {
+            coterie_base::seams::select! {
+                () = sleep(pause.mul_f64(coterie_base::seams::random_range(0.5..1.0))) => {
                     pause = (pause * 2).min(options.backoff_limit);
                 }
                 () = self.retry.notified() => pause = options.backoff,
@@ -453,7 +454,7 @@ pub(super) async fn call_once(
     let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared));
     let pending = session.clone().call(service, &body, false)?;
     let is_watched = AtomicBool::new(true);
-    let result = crate::seams::select! {
+    let result = coterie_base::seams::select! {
         reply = pending.wait() => reply,
         ended = session.run(&shared, opened, &traffic, &is_watched) => Err(failed(&shared, address, ended)),
     };

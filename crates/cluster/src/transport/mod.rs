@@ -38,21 +38,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use crate::lock::{RwLock, place};
+pub(crate) use activity::Ticks;
+pub use activity::{Activity, IDLE_PERIOD};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_base::lasting::lasting;
+use coterie_base::lock::{RwLock, place};
 use coterie_base::strand::Strand;
+use coterie_config::config::doors::{self, Door, local};
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId};
-use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
-
-use crate::config::doors::{self, Door, local};
-pub(crate) use activity::Ticks;
-pub use activity::{Activity, IDLE_PERIOD};
 use datagrams::Datagrams;
 pub use error::{CallError, DatagramError, SendError};
 pub use inbound::Inbound;
@@ -62,11 +59,13 @@ pub use options::Options;
 pub use outdated::outdated;
 use refusals::{Refusals, Refused};
 pub use secrets::Secrets;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tolerance::Tolerance;
 pub use traffic::{Counters, LEASE_GRANT, sending_time};
-use traffic::{Counts, Traffic};
 
-use crate::lasting::lasting;
+use traffic::{Counts, Traffic};
 
 /// Id of a call, unique among all that its node makes until it stops.
 pub type CallId = u64;

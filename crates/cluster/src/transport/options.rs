@@ -5,13 +5,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::clock::Clock;
+use coterie_config::config::doors::Door;
+use coterie_config::tls::Certificates;
 use coterie_protocol::internal::{NEWEST_VERSION, OLDEST_VERSION, Secret, frame};
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 
 use super::Secrets;
-use crate::clock::Clock;
-use crate::config::doors::Door;
-use crate::tls::Certificates;
 
 /// Settings of a [`Transport`](super::Transport).
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_protocol::internal::{Kind, frame};
 use tokio::sync::Notify;
 
@@ -160,7 +160,7 @@ impl Output {
         let is_due = queue.bytes.is_empty() || queue.is_wakeup_owed;
         // Other messages may announce long work of the sending thread, and must leave before it.
         let may_wait = kind == Kind::Call || service == Service::PubSub as u8;
-        let is_held = is_due && may_wait && crate::wakeups::is_held_back();
+        let is_held = is_due && may_wait && coterie_base::wakeups::is_held_back();
         queue.is_wakeup_owed = is_held;
         frame::encode(kind, service, call, body, &mut queue.bytes);
         drop(queue);
@@ -273,7 +273,7 @@ mod tests {
         assert!(writer.as_mut().poll(&mut context).is_pending());
         for _ in 0..2 {
             let push = || output.push(Kind::Send, Service::PubSub as u8, 0, &[]);
-            assert_eq!(crate::wakeups::without_wakeups(push), (Ok(()), true));
+            assert_eq!(coterie_base::wakeups::without_wakeups(push), (Ok(()), true));
             assert!(writer.as_mut().poll(&mut context).is_pending());
         }
         output.wake();

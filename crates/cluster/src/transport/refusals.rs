@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_protocol::internal::Reason;
 
 /// Minimum time between two log messages about the same refusal.

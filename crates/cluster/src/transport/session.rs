@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::internal::handshake::clock_offset_ms;
 use coterie_protocol::internal::{Frame, Kind, Reason, Refusal, Service};
@@ -160,7 +161,7 @@ impl LinkSession {
             traffic,
             stuck_after
         ));
-        let ended = crate::seams::select! {
+        let ended = coterie_base::seams::select! {
             ended = self.read(shared, &mut reader, traffic) => ended,
             ended = self.ping(shared, is_watched) => ended,
             ended = &mut writing => return ended,

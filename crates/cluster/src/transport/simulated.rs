@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use coterie_base::seams::TcpStream;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::inbound::{self, Room};
 use super::{Datagrams, Handler, Options, Shared, Transport};
-use crate::seams::TcpStream;
 
 /// The way from one node to the others.
 pub trait Wires: std::fmt::Debug + Send + Sync {

@@ -7,25 +7,25 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_cluster::topology::{Common, Entries, Topic};
+use coterie_config::acl::Account;
+use coterie_executor::executor::admission::permissions;
+use coterie_executor::executor::catalog::CATALOG;
+use coterie_executor::executor::consensus::{Drafted, amend, begun, catch_up};
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed::Agreed;
+use coterie_executor::node::agreed_value::Registered;
+use coterie_executor::node::backup_bookmarks::BACKUP_BOOKMARKS;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::last_backup::LAST_BACKUP;
+use coterie_executor::node::restore::RESTORING;
+use coterie_executor::node::version::VERSION;
+use coterie_feeds::redis_replication::inbound::plan::PLAN;
+use coterie_feeds::regions::control::storage::REGION;
 use coterie_protocol::{DatabaseId, OwnedRequest};
 
 use super::{acl, config, functions};
-use crate::acl::Account;
-use crate::executor::admission::permissions;
-use crate::executor::catalog::CATALOG;
-use crate::executor::consensus::{Drafted, amend, begun, catch_up};
-use crate::executor::{CommandError, Control};
-use crate::node::Node;
-use crate::node::agreed::Agreed;
-use crate::node::agreed_value::Registered;
-use crate::node::backup_bookmarks::BACKUP_BOOKMARKS;
-use crate::node::clients::Client;
-use crate::node::last_backup::LAST_BACKUP;
-use crate::node::restore::RESTORING;
-use crate::node::version::VERSION;
-use crate::redis_replication::inbound::plan::PLAN;
-use crate::regions::control::storage::REGION;
-use crate::topology::{Common, Entries, Topic};
 
 /// All agreed values, in the order in which they are loaded and applied.
 const VALUES: &[&dyn Registered] = &[

@@ -1,8 +1,7 @@
 //! Replies of `HELP` subcommands, and the error that refers to them.
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::ReplyWriter;
-
-use crate::executor::CommandError;
 
 /// Writes the help text of a container. `lines` holds each subcommand with its arguments, followed by its description
 /// on lines of their own, indented by four spaces.

@@ -2,10 +2,13 @@
 
 use std::cell::OnceCell;
 
+use coterie_executor::executor::spec::{
+    Categories, CommandSpec, Flags, Handler, Locks, command, string,
+};
+use coterie_executor::executor::{CommandResult, Control};
+use coterie_executor::node::error_codes::with_original_bytes;
+
 use super::report::{self, Section, Topic, render};
-use crate::executor::spec::{Categories, CommandSpec, Flags, Handler, Locks, command, string};
-use crate::executor::{CommandResult, Control};
-use crate::node::error_codes::with_original_bytes;
 
 /// Titles of sections that are no [`Topic`], because other crates may match on all of those.
 const HOT_KEYS: &str = "Hotkeys";

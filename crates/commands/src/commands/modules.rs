@@ -1,9 +1,10 @@
 //! `MODULE`: this server can't load modules. It lists the built-in features that clients know as modules.
 
+use coterie_executor::executor::spec::{CommandSpec, Flags, Handler, Secrets, command, container};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::Node;
+
 use super::report::{Field, Value};
-use crate::executor::spec::{CommandSpec, Flags, Handler, Secrets, command, container};
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::Node;
 
 const HELP: &[&str] = &[
     "LIST",

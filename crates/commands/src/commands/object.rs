@@ -1,13 +1,14 @@
 //! `OBJECT`: encoding, use and references of a key's value.
 
-use super::value::{encoding_name, may_fit_listpack};
-use crate::config::MaxmemoryPolicy;
-use crate::executor::spec::{
+use coterie_config::config::MaxmemoryPolicy;
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, container,
 };
-use crate::executor::{Call, CommandError, CommandResult, Control};
-use crate::store::Kind;
-use crate::store::effect::StringEncoding;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Control};
+use coterie_store::store::Kind;
+use coterie_store::store::effect::StringEncoding;
+
+use super::value::{encoding_name, may_fit_listpack};
 
 /// Redis 7.0 shares one object for each integer below this number.
 const SHARED_INTEGERS: u64 = 10_000;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use super::acl;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     CommandSpec, Databases, Flags, Handler, Keys, Locks, Secrets, command, string,
 };
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::region_link::HeardBarrier;
-use crate::regions::apply::{self, handler, message};
-use crate::regions::link::{news, sender, wire};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::region_link::HeardBarrier;
+use coterie_feeds::regions::apply::{self, handler, message};
+use coterie_feeds::regions::link::{news, sender, wire};
+
+use super::acl;
 
 const MALFORMED: CommandError =
     CommandError::line("ERR Malformed message. Only a standby region sends this command");

@@ -2,15 +2,13 @@
 
 use std::borrow::Cow;
 
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{CommandError, CommandResult, working_memory};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
+use coterie_store::store::{HashView, Score, SetView, SortedSetView, Weighed};
 use hashbrown::HashSet;
-
-use crate::executor::offload::Haste;
-use crate::executor::working_memory;
-use crate::executor::{CommandError, CommandResult};
-use crate::node::Node;
-use crate::store::{HashView, Score, SetView, SortedSetView, Weighed};
 
 /// A collection is sampled if it has more than this many times the requested elements. Otherwise it is listed.
 const SAMPLED_SHARE: usize = 3;

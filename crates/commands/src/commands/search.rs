@@ -1,5 +1,11 @@
 //! Table of the search commands.
 
+use coterie_executor::executor::spec::{
+    Argument, Audit, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Locks,
+    Secrets, command, container, double, integer, pattern, string, word,
+};
+use coterie_executor::executor::{CommandResult, Control};
+use coterie_feeds::redis_replication::inbound;
 use coterie_indexes::indexes::manage::{self, IfDone};
 use coterie_indexes::indexes::{
     cluster, cursors, info, legacy, lexicon, profile, query, settings, temporary,
@@ -8,12 +14,6 @@ use coterie_modules::modules::host;
 use coterie_search::suggestions::commands as suggestions;
 
 use crate::commands::help::help;
-use crate::executor::spec::{
-    Argument, Audit, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Locks,
-    Secrets, command, container, double, integer, pattern, string, word,
-};
-use crate::executor::{CommandResult, Control};
-use crate::redis_replication::inbound;
 
 const INDEX: Argument = string("index");
 const ALIAS: Argument = string("alias");

@@ -1,5 +1,7 @@
 //! Lists the families of commands, and registers them with the executor.
 
+use coterie_executor::executor::spec::CommandSpec;
+use coterie_executor::executor::table::Registry;
 use coterie_modules::modules as types;
 
 use super::{
@@ -8,8 +10,6 @@ use super::{
     modules, object, psync, pubsub, region, region_link, replicaof, scan, scripts, sentinel,
     server, sets, slowlog, sort, sorted_sets, streams, strings, transactions, wait, watch,
 };
-use crate::executor::spec::CommandSpec;
-use crate::executor::table::Registry;
 
 /// Command tables of all families.
 static FAMILIES: &[&[CommandSpec]] = &[

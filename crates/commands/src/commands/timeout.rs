@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use coterie_base::long_double;
+use coterie_executor::executor::CommandError;
 use coterie_protocol::text::parse_i64;
 use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Round, Status};
-
-use crate::executor::CommandError;
-use crate::long_double;
 
 /// Parses a timeout in seconds, rounded up to milliseconds; `None` for 0, which means no limit.
 ///

@@ -1,10 +1,10 @@
 //! Access to values by their type.
 
-use crate::config::Config;
-use crate::executor::CommandError;
-use crate::rdb::listpack_bytes;
-use crate::store::effect::StringEncoding;
-use crate::store::{Entry, HashView, Kind, ListView, SetView, SortedSetView, StreamView};
+use coterie_config::config::Config;
+use coterie_executor::executor::CommandError;
+use coterie_store::rdb::listpack_bytes;
+use coterie_store::store::effect::StringEncoding;
+use coterie_store::store::{Entry, HashView, Kind, ListView, SetView, SortedSetView, StreamView};
 
 /// Length of a key and its string together up to which Redis 8 keeps both in one cache line.
 const EMBEDDED_BYTES_MAX: usize = 41;

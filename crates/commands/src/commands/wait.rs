@@ -6,21 +6,20 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::topology::BoxFuture;
+use coterie_cluster::transport::CallError;
+use coterie_disk::wal::LogOffset;
+use coterie_executor::executor::forward::ask_others;
 use coterie_executor::executor::reply::encoded;
-use coterie_protocol::text::parse_i64;
-use tokio::time::{Instant, timeout_at};
-
-use crate::executor::forward::ask_others;
-use crate::executor::session::Session;
-use crate::executor::spec::{
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Databases, Flags, Handler, Secrets, command,
 };
-use crate::executor::{CommandError, Control, Deferred};
-use crate::node::Node;
-use crate::node::cluster_view::Safety;
-use crate::topology::BoxFuture;
-use crate::transport::CallError;
-use crate::wal::LogOffset;
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::Safety;
+use coterie_protocol::text::parse_i64;
+use tokio::time::{Instant, timeout_at};
 
 /// By how much another node's answer may come after the time limit.
 const ANSWER_MARGIN: Duration = Duration::from_millis(100);
@@ -70,8 +69,9 @@ fn wait_for_redis_replicas(call: &mut Control<'_, '_>) -> Result<Deferred, Comma
     let wanted = usize::try_from(wanted).map_err(|_| CommandError::NotPositive)?;
     let deadline = deadline(call, 2)?;
     let node = call.node.clone();
-    let have =
-        async move { crate::redis_replication::outbound::wait(&node, wanted, deadline).await };
+    let have = async move {
+        coterie_feeds::redis_replication::outbound::wait(&node, wanted, deadline).await
+    };
     Ok(call.defer(have, |reply, have| reply.integer(have as i64)))
 }
 
@@ -207,7 +207,7 @@ async fn replicas(
     tokio::select! {
         biased;
         have @ 1.. = nodes => have,
-        have = crate::redis_replication::outbound::wait(node, wanted, deadline) => have.unwrap_or(0),
+        have = coterie_feeds::redis_replication::outbound::wait(node, wanted, deadline) => have.unwrap_or(0),
     }
 }
 

@@ -1,19 +1,19 @@
 //! `COTERIE.WATCH`: returns the committed changes after a cursor.
 
+use coterie_base::aside::aside;
+use coterie_executor::executor::blocking::{Absence, UNBLOCKED, ended};
+use coterie_executor::executor::spec::{
+    Argument, CommandSpec, Flags, Handler, command, integer, one_of, string,
+};
+use coterie_executor::executor::{CommandError, Control, Deferred, reply, reply_limit};
+use coterie_executor::node::blocked::End;
+use coterie_feeds::changes::Keys;
+use coterie_feeds::changes::watch::poll::{Timeout, poll};
+use coterie_feeds::changes::watch::{Selection, admit_key};
 use coterie_protocol::watch::Page;
 use tokio::time::Instant;
 
 use super::timeout::milliseconds;
-use crate::aside::aside;
-use crate::changes::Keys;
-use crate::changes::watch::poll::{Timeout, poll};
-use crate::changes::watch::{Selection, admit_key};
-use crate::executor::blocking::{Absence, UNBLOCKED, ended};
-use crate::executor::spec::{
-    Argument, CommandSpec, Flags, Handler, command, integer, one_of, string,
-};
-use crate::executor::{CommandError, Control, Deferred, reply, reply_limit};
-use crate::node::blocked::End;
 
 /// Largest page that is encoded on the connection's thread.
 const INLINE_BYTES: usize = 256 << 10;

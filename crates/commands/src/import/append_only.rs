@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
+use coterie_feeds::redis_replication::normalize;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{Limits, OwnedRequest, Request, Scanner};
+use coterie_store::rdb::BYTES_MAX;
 
 use super::ImportError;
 use super::snapshot::PIECE_BYTES;
-use crate::rdb::BYTES_MAX;
-use crate::redis_replication::normalize;
 
 /// A command, with its place.
 pub struct Logged<'a> {

@@ -12,14 +12,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use coterie_cluster::topology;
+use coterie_config::config::{Config, redis_files};
+use coterie_disk::wal;
+use coterie_engine::engine::Scope;
+use coterie_executor::node::Node;
 use coterie_protocol::DatabaseId;
 
 use super::load::{joined, load};
 use super::{Accepted, ImportError, Source};
-use crate::config::{Config, redis_files};
-use crate::engine::Scope;
-use crate::node::Node;
-use crate::{topology, wal};
 
 /// Name of the mark in the data directory.
 const MARK: &str = "IMPORTING";

@@ -4,9 +4,8 @@ use std::fs::File;
 use std::io::{self, Chain, Cursor, Read};
 use std::os::unix::fs::FileExt;
 
+use coterie_store::rdb::file::Trailer;
 use lz4_flex::frame::FrameDecoder;
-
-use crate::rdb::file::Trailer;
 
 /// The beginning of Valkey's envelope. Its version, the codec, a reserved byte and the kind of contents follow.
 pub(super) const ENVELOPE: &[u8] = b"VCS";

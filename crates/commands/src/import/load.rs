@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
+use coterie_disk::wal::NoRoom;
+use coterie_executor::node::Node;
+use coterie_executor::node::checkpoints::is_checkpoint_due;
+use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
+use coterie_feeds::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
+use coterie_store::rdb::file::Item;
 use tokio::runtime::Runtime;
 
 use super::replay::{LONG_AGO_MS, Replay, count_from_now};
 use super::report::shown;
 use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snapshot};
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
-use crate::node::Node;
-use crate::node::checkpoints::is_checkpoint_due;
-use crate::node::indexes::{Lexicon, SearchMetadata};
-use crate::rdb::file::Item;
-use crate::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
-use crate::wal::NoRoom;
 
 /// Most threads that store keys. They share the end of the log.
 const THREADS_MAX: usize = 4;

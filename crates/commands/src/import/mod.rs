@@ -13,14 +13,14 @@ mod source;
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_base::clock::Clock;
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_config::config::{Config, Durability};
+use coterie_engine::engine::tiering::TierOptions;
+use coterie_engine::engine::{Engine, EngineOptions};
+use coterie_executor::node::{Node, tiering};
 
-use crate::clock::Clock;
 use crate::commands::known_commands;
-use crate::config::{Config, Durability};
-use crate::engine::tiering::TierOptions;
-use crate::engine::{Engine, EngineOptions};
-use crate::node::{Node, tiering};
 
 pub use error::ImportError;
 pub use first_start::FirstStart;

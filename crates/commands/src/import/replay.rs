@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use coterie_config::config::Config;
+use coterie_engine::engine::{Moment, Scope};
+use coterie_executor::executor::call::bytes_max;
+use coterie_executor::executor::entry::execute;
+use coterie_executor::executor::reply::{Replies, Status};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::spec::{Categories, CommandSpec, Flags};
+use coterie_executor::executor::{Pipeline, table};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_feeds::redis_replication::list_move::ListMove;
+use coterie_feeds::redis_replication::{is_repeated_add, samples, valkey_json};
 use coterie_protocol::{DatabaseId, Request};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Entry, Kind, element_effect};
 
 use crate::commands::dump::loader::{NotLoaded, wait_for_room};
-use crate::config::Config;
-use crate::engine::{Moment, Scope};
-use crate::executor::call::bytes_max;
-use crate::executor::entry::execute;
-use crate::executor::reply::{Replies, Status};
-use crate::executor::session::Session;
-use crate::executor::spec::{Categories, CommandSpec, Flags};
-use crate::executor::{Pipeline, table};
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::{is_repeated_add, samples, valkey_json};
-use crate::store::effect::Effect;
-use crate::store::{Entry, Kind, element_effect};
 
 /// The time at which an append-only file is replayed, 1971. Nothing may expire meanwhile, since a later command can still
 /// extend it.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use crate::node::indexes::SearchMetadata;
-use crate::rdb::export::INDEXES;
-use crate::rdb::file::Item;
-use crate::redis_replication::definitions::is_of_search;
-use crate::redis_replication::losses;
+use coterie_executor::node::indexes::SearchMetadata;
+use coterie_feeds::redis_replication::definitions::is_of_search;
+use coterie_feeds::redis_replication::losses;
+use coterie_store::rdb::export::INDEXES;
+use coterie_store::rdb::file::Item;
 
 /// Most kinds of things that are named, since a file could have any number.
 const KINDS_MAX: usize = 100;

@@ -5,11 +5,12 @@ use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_store::rdb::file::{FileError, FileReader, Item, Problem};
+
 use super::ImportError;
 use super::error::CANNOT_BE_SKIPPED;
 use super::input::{Input, is_intact};
-use crate::lock::{Mutex, place};
-use crate::rdb::file::{FileError, FileReader, Item, Problem};
 
 /// Number of bytes that are read at once. They stay in the processor's cache until their keys are stored.
 pub(super) const PIECE_BYTES: usize = 256 << 10;

@@ -7,10 +7,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use coterie_protocol::{Limits, Scanner};
+use coterie_store::rdb::file::has_signature;
 
 use super::ImportError;
 use super::input::ENVELOPE;
-use crate::rdb::file::has_signature;
 
 /// The data of one server.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! A backup that a connection reads.
 
+use coterie_executor::executor::session::backup::{PIECE_BYTES, Reading, STALLED_AFTER};
 use coterie_protocol::PartitionId;
 use tokio::sync::mpsc;
 
 use super::durable_node;
-use crate::executor::session::backup::{PIECE_BYTES, Reading, STALLED_AFTER};
 
 #[tokio::test(start_paused = true)]
 async fn a_base_is_given_up_only_when_nothing_is_fetched() {

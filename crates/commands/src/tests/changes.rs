@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use coterie_config::config::Config;
+use coterie_executor::executor::execute_one;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::node::Node;
+use coterie_feeds::changes::mirror::Mirror;
+use coterie_feeds::changes::shared::HEARTBEAT;
+use coterie_feeds::changes::*;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
+use coterie_store::store::effect::Effect;
 use tempfile::TempDir;
-
-use crate::changes::mirror::Mirror;
-use crate::changes::shared::HEARTBEAT;
-use crate::changes::*;
-use crate::config::Config;
-use crate::executor::execute_one;
-use crate::executor::session::{Origin, Session};
-use crate::node::Node;
-use crate::store::effect::Effect;
 
 struct Server {
     node: Arc<Node>,

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::attempt::attempt;
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::reply::Replies;
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::{Pipeline, begin, execute_one};
+use coterie_executor::node::Node;
+use coterie_executor::node::messages::deliver;
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};
-use crate::executor::attempt::attempt;
-use crate::executor::batch::Batch;
-use crate::executor::reply::Replies;
-use crate::executor::session::Session;
-use crate::executor::{Pipeline, begin, execute_one};
-use crate::node::Node;
-use crate::node::messages::deliver;
 
 #[tokio::test]
 async fn with_always_a_message_follows_the_sync_of_its_write() {

@@ -11,15 +11,14 @@ mod spec;
 
 use std::sync::Arc;
 
+use coterie_base::clock::Clock;
+use coterie_config::config::{Config, Durability};
+use coterie_disk::wal;
+use coterie_engine::engine::{Engine, EngineOptions};
+use coterie_executor::executor::session::Session;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::Partitions;
-
-use crate::clock::Clock;
-use crate::config::{Config, Durability};
-use crate::engine::{Engine, EngineOptions};
-use crate::executor::session::Session;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::wal;
 
 fn durable_node(directory: &std::path::Path) -> Arc<Node> {
     let mut config = Config::default();

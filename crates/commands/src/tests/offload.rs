@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::Haste;
+use coterie_executor::executor::attempt::{Outcome, attempt};
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::delay::Delay;
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};
-use crate::executor::Haste;
-use crate::executor::attempt::{Outcome, attempt};
-use crate::executor::batch::Batch;
-use crate::executor::delay::Delay;
-use crate::node::Node;
 
 /// A word that ends with `#` has 100,000 bytes more, and `##` has 2 MB.
 fn is_moved(node: &Arc<Node>, haste: Haste, line: &str) -> bool {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::attempt::Context;
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::pipeline::FrontEnd;
+use coterie_executor::executor::session::Session;
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};
-use crate::executor::attempt::Context;
-use crate::executor::batch::Batch;
-use crate::executor::pipeline::FrontEnd;
-use crate::executor::session::Session;
-use crate::node::Node;
 
 struct Successes(usize);
 

@@ -1,13 +1,12 @@
 //! The standby's end of a link between regions.
 
+use coterie_config::config::Config;
+use coterie_executor::node::Node;
+use coterie_feeds::regions::apply::Applier;
+use coterie_feeds::regions::link::LinkError;
+use coterie_feeds::regions::link::receiver::{QUIET, Transport, follow};
+use coterie_feeds::regions::link::wire::{Ack, Frame};
 use tokio::time::sleep;
-
-use crate::config::Config;
-use crate::node::Node;
-use crate::regions::apply::Applier;
-use crate::regions::link::LinkError;
-use crate::regions::link::receiver::{QUIET, Transport, follow};
-use crate::regions::link::wire::{Ack, Frame};
 
 struct Silent;
 

@@ -22,7 +22,7 @@ mod user;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::lock::{Mutex, MutexGuard};
+use coterie_base::lock::{Mutex, MutexGuard};
 
 pub use account::Account;
 pub use known::KnownCommands;

@@ -1,5 +1,8 @@
 //! A set of permissions: commands, keys, channels, databases. A user may do what any one of its selectors allows.
 
+use coterie_base::text::{is_space, split_quoted};
+use coterie_protocol::text::glob::{self, Case};
+
 use super::Dialect;
 use super::command_set::CommandSet;
 use super::databases::Databases;
@@ -7,8 +10,6 @@ use super::known::KnownCommands;
 use super::request::{Access, AccessRequest};
 use super::rule_error::RuleError;
 use super::split::has_spaces;
-use crate::text::{is_space, split_quoted};
-use coterie_protocol::text::glob::{self, Case};
 
 /// A pattern of keys, and the access that it allows.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,6 +1,6 @@
 //! Helpers to split the text of rules.
 
-use crate::text::is_space;
+use coterie_base::text::is_space;
 
 /// Whether a name or pattern contains characters that cannot be written in a line of rules: spaces or zeros.
 pub fn has_spaces(text: &[u8]) -> bool {

@@ -10,7 +10,7 @@ const WIDTH: usize = 100;
 
 /// Returns the text of `--version`.
 pub(super) fn version() -> String {
-    format!("coterie {}\n", crate::version::description())
+    format!("coterie {}\n", coterie_base::version::description())
 }
 
 /// Returns the text of `--help`.

@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use coterie_base::text;
+
 use super::error::{ConfigError, Place};
 use super::loading::Loading;
 use super::parameter::{NamedParameter, lookup, unknown_error};
 use super::{redis_conf, toml_file, yaml_file};
-use crate::text;
 
 /// The largest file that is read, in bytes.
 const SIZE_LIMIT: u64 = 1 << 20;

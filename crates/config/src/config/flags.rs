@@ -3,11 +3,12 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
+use coterie_base::text::split_quoted;
+
 use super::error::{ConfigError, Place};
 use super::example;
 use super::loading::Loading;
 use super::parameter::{Assignment, lookup, unknown_error, without_value};
-use crate::text::split_quoted;
 
 /// Result of reading the command line.
 #[derive(Debug)]

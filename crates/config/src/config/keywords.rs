@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use coterie_disk::wal;
+
 use super::error::ValueError;
 use super::kind::Kind;
 use super::values::Field;
-use crate::wal;
 
 macro_rules! keywords {
     ($($(#[$meta:meta])+ pub enum $type:ident { $($(#[$variant_meta:meta])+ $variant:ident = $word:literal,)+ })+) => {$(

@@ -1,7 +1,8 @@
 //! Types of parameter values: their text form, their ranges and Redis' error texts.
 
+use coterie_base::text::quoted;
+
 use super::error::ValueError;
-use crate::text::quoted;
 
 /// Type and range of a parameter's value, in the text form of `CONFIG SET`, the environment and flags.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::lock::{Mutex, place};
+use coterie_base::lock::{Mutex, place};
 use thiserror::Error;
 use tracing::Subscriber;
 use tracing_subscriber::filter::EnvFilter;
@@ -297,7 +297,7 @@ mod tests {
         let mut file = LogFile::open(&path).unwrap();
         {
             // Messages are logged under locks, too.
-            let lock = crate::lock::Mutex::<_>::new(());
+            let lock = coterie_base::lock::Mutex::<_>::new(());
             let _held = lock.lock();
             file.write_all(b"after\n").unwrap();
         }

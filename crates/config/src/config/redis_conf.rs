@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::path::Path;
 
+use coterie_base::text::{quoted, split_quoted};
+
 use super::error::{ConfigError, RewriteError, ValueError};
 use super::file::{place, strange_space};
 use super::kind::Kind;
@@ -10,7 +12,6 @@ use super::loading::{Loading, absolute};
 use super::parameter::{self, Assignment, Parameter, lookup, unknown_error};
 use super::rewrite::MARK;
 use super::table::Config;
-use crate::text::{quoted, split_quoted};
 
 /// A line with a setting.
 struct Line {

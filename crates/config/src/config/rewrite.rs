@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
+use coterie_disk::wal::SystemFiles;
+use coterie_disk::wal::durable::{self, Readers};
 use toml_edit::{Decor, DocumentMut, Item, Key, Value};
 
 use super::error::RewriteError;
@@ -12,8 +14,6 @@ use super::parameter::{self, lookup};
 use super::table::Config;
 use super::toml_file::{self, toml_value};
 use super::{redis_conf, yaml_file};
-use crate::wal::SystemFiles;
-use crate::wal::durable::{self, Readers};
 
 /// Comment before the settings that are added at the end of the file.
 pub(super) const MARK: &str = "# Written by CONFIG REWRITE";

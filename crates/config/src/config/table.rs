@@ -1,5 +1,9 @@
 //! The table of all parameters: the only place that defines a setting's name, documentation, default and range.
 
+use coterie_base::events::EventClasses;
+use coterie_base::redis_version::RedisVersion;
+use coterie_protocol::quorum::Quorum;
+
 use super::Sources;
 use super::inert::Inert;
 use super::keywords::{
@@ -10,9 +14,6 @@ use super::kind::{Kind, integer, memory, natural};
 use super::parameter::Change::{AtStart, ClusterWide, Live, Settled};
 use super::parameter::{Alias, Parameter};
 use super::values::{Field, MemoryLimit, OutputBufferLimits, Secret};
-use crate::events::EventClasses;
-use crate::redis_version::RedisVersion;
-use coterie_protocol::quorum::Quorum;
 
 /// The group of parameters that only tests set.
 pub(super) const TESTS: &str = "Tests";

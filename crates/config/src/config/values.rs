@@ -4,14 +4,15 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use coterie_base::compaction::DefaultRule;
+use coterie_base::events::EventClasses;
+use coterie_base::redis_version::RedisVersion;
+use coterie_base::text::split_quoted;
+use coterie_protocol::quorum::Quorum;
+
 use super::error::ValueError;
 use super::inert::keywords;
 use super::kind::{Kind, parse_memory};
-use crate::events::EventClasses;
-use crate::redis_version::RedisVersion;
-use crate::text::split_quoted;
-use coterie_base::compaction::DefaultRule;
-use coterie_protocol::quorum::Quorum;
 
 /// A type that a field of `Config` can have.
 pub(super) trait Field: Sized {

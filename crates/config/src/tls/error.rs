@@ -95,7 +95,7 @@ pub enum Flaw {
     Shape,
     /// It is no text in an encoding that can be read.
     #[error("can't be read: {0}")]
-    Encoding(crate::text::Unreadable),
+    Encoding(coterie_base::text::Unreadable),
     /// It is in another format, or cut short.
     #[error(
         "holds no complete certificate in PEM format: `openssl x509 -in FILE -out NEW` converts other formats"

@@ -15,12 +15,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use coterie_base::lock::Mutex;
 use rustls::pki_types::UnixTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
 use crate::config::Config;
-use crate::lock::Mutex;
 use error::Rejection;
 pub use error::{CertificateError, Flaw};
 pub use failure::Failure;

@@ -1,6 +1,6 @@
 //! Normalizes PEM files. The parser skips a section unless its first line begins exactly with the marker.
 
-use crate::text::{self, Unreadable};
+use coterie_base::text::{self, Unreadable};
 
 /// Returns the text without what editors and `cat` leave in it: byte-order marks, also between certificates, UTF-16,
 /// indentation, and two markers on one line.

@@ -3,14 +3,15 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
+use coterie_base::lock::Mutex;
 use hashbrown::HashMap;
 
 use super::address::Address;
 use super::record::Record;
-use crate::lock::Mutex;
 
 const SHARDS: usize = 16;
 /// Memory of a value besides its record, including its share of dead entries.

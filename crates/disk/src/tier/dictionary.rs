@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::mem::take;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::lock::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 use zstd::zstd_safe::{CDict, DDict};
 
@@ -14,7 +16,6 @@ use super::compression::{LEVEL, compress, compress_with};
 use super::files::FilePin;
 use super::record::{Batch, HEADER_BYTES, Header, Kind, Record};
 use super::value_store::{ValueStore, is_loss};
-use crate::lock::Mutex;
 
 /// Larger values gain little from a dictionary.
 pub(super) const SMALL_VALUE_BYTES: usize = 16 << 10;

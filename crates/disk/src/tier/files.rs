@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
+
+use coterie_base::lock::RwLock;
 
 use super::address::{FILE_BYTES_MAX, FileId};
 use super::cache::Cache;
@@ -12,7 +15,6 @@ use super::owner::OWNER_FILE;
 use super::pool::Pools;
 use super::statistics::Counters;
 use super::value_store::ValueStore;
-use crate::lock::RwLock;
 
 /// Records of keys and values in a [`ValueStore`]. Its locks are leaves, and none is held during I/O.
 pub struct Tier {

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+
 use super::address::FileId;
 use super::value_store::{PendingRead, ValueStore};
-use crate::lock::Mutex;
-use crate::seams::random_range;
 
 #[derive(Default)]
 pub struct MemoryStore(Mutex<State>);

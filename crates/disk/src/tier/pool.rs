@@ -4,9 +4,8 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use coterie_base::seams::has_threads;
 use tokio::runtime::{Builder, Runtime};
-
-use crate::seams::has_threads;
 
 /// A value up to this size is read, checked and decompressed in a time that a worker can spare.
 pub(super) const INLINE_BYTES_MAX: usize = 128 << 10;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
+use coterie_base::seams::has_threads;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use tokio_util::task::AbortOnDropHandle;
@@ -17,7 +18,6 @@ use super::files::{FilePin, Tier};
 use super::pool::INLINE_BYTES_MAX;
 use super::record::{Kind, Record};
 use super::value_store::is_loss;
-use crate::seams::has_threads;
 
 /// Highest number of one caller's pending reads, so that those of others need not queue behind a long list.
 const PENDING_MAX: usize = 64;

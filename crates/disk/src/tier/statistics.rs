@@ -1,12 +1,14 @@
 //! Counters of the reads and writes of value files.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+
+use coterie_base::histogram::Histogram;
 
 use super::cache::Loaded;
 use super::files::Tier;
 use super::read::ReadError;
-use crate::histogram::Histogram;
 
 #[derive(Default)]
 pub(super) struct Counters {

@@ -1,17 +1,17 @@
 //! File system operations that the log uses, as traits so that tests can inject faults.
 
-use std::fs;
-use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::{fs, io};
 
+use coterie_base::system::calls;
 use memmap2::{Advice, Mmap, MmapOptions, MmapRaw};
 
 use super::space::{self, Space};
-use crate::system::calls;
-pub(crate) use crate::system::uncached::DIRECT_ALIGNMENT;
+pub(crate) use coterie_base::system::uncached::DIRECT_ALIGNMENT;
 
 /// Usual size of a write of zeros.
 pub(crate) const ZEROS_BYTES: u64 = 1 << 20;

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::lock::MutexGuard;
+use coterie_base::lock::MutexGuard;
 use tokio::time::Instant;
 
 use super::LogOffset;

@@ -11,11 +11,12 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::seams::Limit;
+
 use super::files::{DIRECT_ALIGNMENT, File};
 use super::options::Durability;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, hot_name, segment_name};
 use super::shared::Shared;
-use crate::seams::Limit;
 
 /// Segments are hot after one was filled within this time, so that they are full before `everysec` syncs them.
 const FILLED_WITHIN: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ pub(super) struct HugePage(MmapMut);
 impl HugePage {
     pub fn new() -> io::Result<Self> {
         let map = MmapMut::map_anon(2 * HUGE_PAGE_BYTES)?;
-        crate::system::calls().advise_buffer_of_huge_pages(&map);
+        coterie_base::system::calls().advise_buffer_of_huge_pages(&map);
         Ok(HugePage(map))
     }
 

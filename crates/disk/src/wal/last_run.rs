@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use coterie_base::system::calls;
+
 use super::directory::{self, Listing};
 use super::error::OpenError;
 use super::files::Files;
@@ -9,7 +11,6 @@ use super::loss::Loss;
 use super::offset::LogOffset;
 use super::reached::Note;
 use super::witness::Witness;
-use crate::system::calls;
 
 /// An empty file, so that it needs no block. Unlike data, a new name is not dropped silently when the disk fails.
 const SYNC_FAILED_NAME: &str = "SYNC-FAILED";
@@ -72,8 +73,8 @@ impl LastRun {
 
     /// The same for a tool, which goes by this machine.
     pub(crate) fn here(directory: &Path, log_id: u128) -> Result<LastRun, OpenError> {
-        let witness = Witness::of(&crate::system::shared_memory(), directory, log_id);
-        let boot = crate::system::boot_id();
+        let witness = Witness::of(&coterie_base::system::shared_memory(), directory, log_id);
+        let boot = coterie_base::system::boot_id();
         LastRun::of(directory, boot.as_deref(), Some(&witness))
     }
 

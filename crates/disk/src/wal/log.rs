@@ -1,12 +1,11 @@
 //! Public interface of the log.
 
+use coterie_base::cluster_version::ClusterVersion;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 #[cfg(not(feature = "testing"))]
 use std::thread::JoinHandle;
-
-use coterie_base::cluster_version::ClusterVersion;
 use tokio::time::Instant;
 
 use super::directory::DirectoryLock;
@@ -23,9 +22,9 @@ use super::segment::LARGE_BYTES;
 use super::shared::{Parts, Shared};
 use super::tail::Tail;
 #[cfg(not(feature = "testing"))]
-use crate::lasting::vital_thread;
-use crate::lock::{Mutex, MutexGuard};
-use crate::seams::{self, watch};
+use coterie_base::lasting::vital_thread;
+use coterie_base::lock::{Mutex, MutexGuard};
+use coterie_base::seams::{self, watch};
 
 /// The write-ahead log of a node, opened by [`Log::open`]. Shared by `Arc`. All methods may be called from any thread;
 /// those that do I/O say so.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::offset::LogOffset;
 #[cfg(feature = "testing")]
-use crate::lock::schedule::AtomicU64;
+use coterie_base::lock::schedule::AtomicU64;
 
 /// Progress of the log, readable without the lock.
 pub(crate) struct Marks {

@@ -82,4 +82,4 @@ pub use status::LogStatus;
 pub use tail_reader::{TailError, TailReader};
 
 /// The newest format that this program reads. A directory gets it when the upgrade to this version is finalized.
-pub const FORMAT_VERSION: u32 = crate::version::DATA_FORMAT;
+pub const FORMAT_VERSION: u32 = coterie_base::version::DATA_FORMAT;

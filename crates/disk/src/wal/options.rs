@@ -1,9 +1,8 @@
 //! Options and durability levels of a log.
 
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use super::files::{Files, SystemFiles};
 
@@ -113,7 +112,7 @@ impl Options {
                 std::process::abort();
             }),
             log_id: None,
-            boot: crate::system::boot_id(),
+            boot: coterie_base::system::boot_id(),
             shared_memory: None,
             files: Arc::new(SystemFiles),
         }

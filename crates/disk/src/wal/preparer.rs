@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::options::Durability;
-use crate::lock::MutexGuard;
+use coterie_base::lock::MutexGuard;
 
 use super::files::is_out_of_space;
 use super::hot::HOT_FILES;
+use super::options::Durability;
 use super::segment::{SEGMENT_HEADER_BYTES, Segment, Workshop, is_hot_name};
 use super::shared::Shared;
 use super::tail::Tail;

@@ -6,5 +6,5 @@ const NICENESS: i32 = 4;
 
 /// Lowers the priority of the calling thread, where the system allows it.
 pub fn give_way() {
-    crate::system::calls().set_thread_niceness(NICENESS);
+    coterie_base::system::calls().set_thread_niceness(NICENESS);
 }

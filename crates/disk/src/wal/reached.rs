@@ -8,14 +8,16 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_base::system::calls;
 
 use super::error::OpenError;
 use super::files::{Files, write_all_at};
 use super::offset::LogOffset;
 use super::segment::Segment;
 use super::witness::Witness;
-use crate::system::calls;
 
 pub(crate) const REACHED_NAME: &str = "REACHED";
 const STORED_AT: u32 = 0;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::{fs, io, thread};
 
+use coterie_base::lock::schedule::{self, Flaw, preemptible};
 use memmap2::{Mmap, MmapRaw};
 
 use super::record::{self, HEADER_BYTES};
@@ -13,7 +14,6 @@ use super::segment::{SegmentHeader, segment_name};
 use super::{
     Durability, File, Files, Log, LogOffset, MIN_SEGMENT_BYTES, Options, Space, SystemFiles,
 };
-use crate::lock::schedule::{self, Flaw, preemptible};
 
 /// A thread of the system, or of shuttle.
 pub enum JoinHandle<T> {
@@ -39,7 +39,7 @@ pub fn vital_thread(
             .name(name.to_owned())
             .spawn(work)
             .map(JoinHandle::Scheduled),
-        false => crate::lasting::vital_thread(name, work).map(JoinHandle::System),
+        false => coterie_base::lasting::vital_thread(name, work).map(JoinHandle::System),
     }
 }
 

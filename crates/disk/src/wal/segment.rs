@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_base::system::calls;
 use memmap2::{MmapRaw, UncheckedAdvice};
 
 use super::FORMAT_VERSION;
@@ -25,7 +26,6 @@ use super::files::{File, Files, ZEROS_BYTES, fill_in_pieces, write_all_at};
 use super::huge_page::HUGE_PAGE_BYTES;
 use super::options::Durability;
 use super::record::HEADER_BYTES;
-use crate::system::calls;
 
 const MAGIC: &[u8; 8] = b"COTERWAL";
 /// Where the first record of a segment starts.

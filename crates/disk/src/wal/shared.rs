@@ -13,6 +13,9 @@ use super::files::Files;
 use super::format::Format;
 #[cfg(doc)]
 use super::log::Log;
+use coterie_base::lock::{Condvar, Mutex, place};
+use coterie_base::seams::watch;
+
 use super::loss::Loss;
 use super::marks::Marks;
 use super::offset::LogOffset;
@@ -25,8 +28,6 @@ use super::status::SyncStatistics;
 use super::tail::Tail;
 use super::waiting::Heralds;
 use super::witness::Witness;
-use crate::lock::{Condvar, Mutex, place};
-use crate::seams::watch;
 
 /// State that the log's threads share.
 pub(crate) struct Shared {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use coterie_base::seams::random_range;
 use tokio::time::Instant;
 
 use super::flusher::{Batch, Flusher, Step};
@@ -13,7 +14,6 @@ use super::reached::{Note, REACHED_NAME};
 use super::segment::{SEGMENT_HEADER_BYTES, segment_name};
 use super::shared::Shared;
 use super::{Log, LogOffset};
-use crate::seams::random_range;
 
 /// Does the work of a log's threads, step by step.
 pub struct Disk {

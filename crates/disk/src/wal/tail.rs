@@ -15,7 +15,7 @@ use super::reached::Reached;
 use super::record::{Class, Draft, HEADER_BYTES};
 use super::segment::{LARGE_BYTES, SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
 #[cfg(feature = "testing")]
-use crate::lock::schedule::{Flaw, is_planted};
+use coterie_base::lock::schedule::{Flaw, is_planted};
 
 /// Largest flushed buffer that is kept for reuse.
 const KEPT_BUFFER_BYTES: usize = 4 << 20;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
+use coterie_base::lock::Mutex;
 use tokio::sync::Notify;
 
 use super::error::NoRoom;
 use super::log::Log;
 use super::offset::LogOffset;
-use crate::lock::Mutex;
 #[cfg(feature = "testing")]
-use crate::lock::schedule::{Flaw, is_planted};
+use coterie_base::lock::schedule::{Flaw, is_planted};
 
 /// Threads on which one task, the herald, waits for the flusher, and the others wait for the herald. Waking a task of
 /// another thread takes a system call.
@@ -53,7 +53,7 @@ impl Log {
         while !is_reached() {
             // Before others rely on this task, so that it misses nothing that they wait for.
             let mut progress = self.progress_watch();
-            match crate::wakeups::is_worker()
+            match coterie_base::wakeups::is_worker()
                 .then(|| self.shared().heralds.enter())
                 .transpose()
             {

@@ -2,16 +2,17 @@
 
 use std::sync::atomic::Ordering;
 
+use coterie_base::lock::MutexGuard;
+
 use super::log::Log;
 use super::shared::Shared;
 use super::tail::Tail;
-use crate::lock::MutexGuard;
 
 impl Log {
     /// Like [`Log::request_sync`], for a task that is going to wait. If another task of its thread has promised a wakeup,
     /// the sync begins with that, and covers the records of all that come in between.
     pub fn request_shared_sync(&self) {
-        if !crate::wakeups::is_promised() {
+        if !coterie_base::wakeups::is_promised() {
             return self.request_sync();
         }
         let mut tail = self.shared().tail.lock();
@@ -40,7 +41,7 @@ impl Shared {
         let wake_preparer = std::mem::take(&mut tail.wake_preparer);
         if !tail.wake_flusher && !tail.wake_followers {
             drop(tail);
-        } else if crate::wakeups::is_held_back() {
+        } else if coterie_base::wakeups::is_held_back() {
             tail.is_wakeup_owed = true;
             drop(tail);
         } else {

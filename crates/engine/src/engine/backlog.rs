@@ -8,21 +8,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use coterie_base::seams::watch;
+use coterie_base::lasting::vital_thread;
+use coterie_base::lock::{Mutex, MutexGuard, place};
+use coterie_base::seams::{has_threads, watch};
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_disk::wal::LogOffset;
+use coterie_order::PartitionCopy;
 use coterie_protocol::{PartitionId, Version};
+use coterie_store::store::PartitionGuard;
+use coterie_store::store::effect::{Effects, MalformedEffect};
 
 use super::Engine;
 use super::followed::{Change, Checked, Logged};
 use super::long_commands::{Needs, Running};
 use super::preloading::edits;
-use crate::lasting::vital_thread;
-use crate::lock::{Mutex, MutexGuard, place};
-use crate::order::PartitionCopy;
-use crate::seams::has_threads;
-use crate::store::PartitionGuard;
-use crate::store::effect::{Effects, MalformedEffect};
-use crate::wal::LogOffset;
 
 /// A change with more bytes or more effects than these is a long one.
 pub(super) const BYTES_MAX: usize = 4 << 20;
@@ -309,7 +308,7 @@ impl Engine {
         };
         self.backlogs.begin(change.partition, backlog);
         let _ = log.send(self.log_followed(&change, version, &effects));
-        crate::wal::priority::give_way();
+        coterie_disk::wal::priority::give_way();
         self.apply_logged(&mut guard, &change, &effects);
         drop((effects, first));
         while let Some((change, effects)) = self.backlogs.next(&guard) {

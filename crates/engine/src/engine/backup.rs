@@ -13,16 +13,16 @@ mod replicas;
 mod scratch;
 mod times;
 
+use coterie_disk::wal::checkpoint::CheckpointError;
+use coterie_disk::wal::{LogOffset, TailError};
+use coterie_order::State;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
+use coterie_store::store::Half;
+use coterie_store::store::effect::{Stamped, Timing, encode_actor};
 
 use super::records::{BATCH, COORDINATED, EFFECTS, LAYOUT, PRIOR_VOTES, Payload, effects_of};
 use super::sections::{self, Section};
 use super::{Engine, MANY};
-use crate::order::State;
-use crate::store::Half;
-use crate::store::effect::{Stamped, Timing, encode_actor};
-use crate::wal::checkpoint::CheckpointError;
-use crate::wal::{LogOffset, TailError};
 
 pub use super::recovery::rebuilt::Rebuilt;
 pub use base::Base;

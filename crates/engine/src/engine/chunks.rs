@@ -1,18 +1,18 @@
 //! Copies keys as plain effects, a few at a time, for the snapshots of the change feed.
 
+use coterie_base::seams::batch_limit;
+use coterie_disk::wal::LogOffset;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::cold::UnreadableKey;
+use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::store::module::Derived;
+use coterie_store::store::{Entry, Partition, PartitionGuard};
 
 use super::checkpoint::{begin_plain, into_effects};
 use super::deferred::{Deferred, OnDamage};
 use super::filling::SLICE_BYTES;
 use super::{Engine, Piece};
-use crate::order::Position;
-use crate::seams::batch_limit;
-use crate::store::cold::UnreadableKey;
-use crate::store::effect::{Effect, Effects};
-use crate::store::module::Derived;
-use crate::store::{Entry, Partition, PartitionGuard};
-use crate::wal::LogOffset;
 
 /// A chunk is handed out in parts of about this size.
 const PART_BYTES: usize = 256 << 10;

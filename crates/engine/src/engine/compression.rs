@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 
+use coterie_disk::tier::compression::compress;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::cold::{ValueCopy, Wait};
+use coterie_store::store::{AccessClock, Entry, Kind, PartitionGuard, Store, ValueType};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use crate::store::cold::{ValueCopy, Wait};
-use crate::store::{AccessClock, Entry, Kind, PartitionGuard, Store, ValueType};
-use crate::tier::compression::compress;
 
 /// A value that has changed more recently is likely to change again, which would expand it.
 const UNCHANGED_MS: u64 = 1000;
@@ -168,9 +167,9 @@ fn install(store: &Store, id: PartitionId, copy: &ValueCopy, frame: Vec<u8>) -> 
 #[cfg(test)]
 mod tests {
     use coterie_protocol::{Partitions, Version};
+    use coterie_store::store::effect::{Effect, StringEncoding};
 
     use super::*;
-    use crate::store::effect::{Effect, StringEncoding};
 
     const DATABASE: DatabaseId = DatabaseId(0);
     const ID: PartitionId = PartitionId(0);

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use coterie_base::seams::Limit;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::module::Derived;
+use coterie_store::store::reader::{Origin, ReadError, ValueReader};
+use coterie_store::store::{Entry, Partition, PartitionGuard, ValueType};
 
 use super::checkpoint::{DAMAGED, begin_plain, encode_entry, encode_part};
 use super::long_commands::Needs;
 use super::spool::{Interruptions, Spool, can_spool};
 use super::{Engine, LONG_PIECE_BYTES};
-use crate::store::cold::{PinnedQueue, UnreadableKey, encode_damaged};
-use crate::store::effect::Effect;
-use crate::store::module::Derived;
-use crate::store::reader::{Origin, ReadError, ValueReader};
-use crate::store::{Entry, Partition, PartitionGuard, ValueType};
 
 /// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
 const VERIFIED_SHELVES_MAX: usize = 2048;

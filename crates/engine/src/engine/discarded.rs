@@ -7,18 +7,19 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::clock::Clock;
+use coterie_disk::wal::durable::{self, Readers};
+use coterie_order::Position;
 use coterie_protocol::{Actor, PartitionId, Stamp};
+use coterie_store::store::divergence::is_replayed;
+use coterie_store::store::effect::Effects;
 
 use super::Engine;
 use super::effect_text::print_effects;
 use super::history::{History, LoggedChange};
-use crate::clock::Clock;
-use crate::order::Position;
-use crate::store::divergence::is_replayed;
-use crate::store::effect::Effects;
-use crate::wal::durable::{self, Readers};
 
 const FOLDER: &str = "discarded";
 const FILES_MAX: usize = 32;

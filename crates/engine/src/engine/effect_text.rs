@@ -3,10 +3,9 @@
 use std::io::Write;
 
 use coterie_protocol::{DatabaseId, Stamp};
+use coterie_store::store::effect::{Effect, Stamped};
 use coterie_store::store::replies::Source;
-
-use crate::store::effect::{Effect, Stamped};
-use crate::store::{ValueType, element_effect, intents};
+use coterie_store::store::{ValueType, element_effect, intents};
 
 /// Writes the effects of a record, given the database and stamp of the first. Keys and values are cut after `limit` bytes.
 pub fn print_effects(

@@ -8,17 +8,17 @@ mod weights;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::lock::{Mutex, place};
+use coterie_base::events::EventClasses;
+use coterie_base::lock::{Mutex, place};
+use coterie_config::config::{Config, MaxmemoryPolicy};
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::access::LfuSettings;
+use coterie_store::store::effect::Effect;
+use coterie_store::store::region::Access;
+use coterie_store::store::{Entry, Half, Keyspace, PartitionGuard};
 
 use self::weights::{Table, Weights};
 use super::{Beside, Engine, Moment, Scope};
-use crate::config::{Config, MaxmemoryPolicy};
-use crate::store::access::LfuSettings;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::region::Access;
-use crate::store::{Entry, Half, Keyspace, PartitionGuard};
 
 /// Number of candidates remembered between evictions.
 const POOL_MAX: usize = 16;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use coterie_protocol::{PartitionId, Version};
+use coterie_store::store::{Half, PartitionGuard};
 
 use super::Engine;
-use crate::store::{Half, PartitionGuard};
 
 /// How long a partition is passed over at most, in milliseconds.
 const PASSED_OVER_MS: u64 = 5000;
@@ -131,12 +131,12 @@ impl ExpiryCycle {
 #[cfg(test)]
 mod tests {
     use coterie_protocol::DatabaseId;
+    use coterie_store::store::effect::{Effect, StringEncoding};
 
     use super::*;
     use crate::engine::Scope;
     use crate::engine::long_commands::Needs;
     use crate::engine::recovery_tests::{moment, open, wait_for_room};
-    use crate::store::effect::{Effect, StringEncoding};
 
     const NOW_MS: u64 = 1_700_000_000_000;
 

@@ -1,12 +1,11 @@
 //! Takes the records of the log apart for `coterie-ctl wal dump`.
 
+use coterie_disk::wal::Record;
+use coterie_order::{Position, State};
 use coterie_protocol::Actor;
 
-use super::StartBody;
 use super::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of};
-use super::sections::{self};
-use crate::order::{Position, State};
-use crate::wal::Record;
+use super::{StartBody, sections};
 
 /// The decoded payload of a record.
 #[derive(Default)]

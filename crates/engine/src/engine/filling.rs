@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Outdated, Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::module::Derived;
+use coterie_store::store::{AccessClock, Partition, PartitionGuard};
 
 use super::checkpoint::{begin_plain, encode_entry, entries_of, restore_plain};
 use super::deferred::{Deferred, OnDamage};
@@ -11,11 +16,6 @@ use super::ordered::numbers;
 use super::records::FILLED;
 use super::recovery::Problem;
 use super::{Engine, TakesLong};
-use crate::order::{Outdated, Position, Term};
-use crate::store::effect::Effect;
-use crate::store::module::Derived;
-use crate::store::{AccessClock, Partition, PartitionGuard};
-use crate::wal::LogOffset;
 
 /// Size of the part of a copy that is sent at a time, in bytes.
 pub(super) const SLICE_BYTES: usize = 64 * 1024;
@@ -206,7 +206,7 @@ impl Engine {
             || from == to && (guard.may_have_stubs() || continues_module(block));
         let held = is_long.then(|| self.hold_for_long(&guard));
         let access = self.access_at(guard.time());
-        crate::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
+        coterie_base::seams::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
         replace_part(&mut guard, &payload, &access)?;
         let own = self.log_ordered(&mut guard, FILLED, &payload);
         drop(held);

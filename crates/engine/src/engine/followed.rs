@@ -2,18 +2,18 @@
 
 use std::borrow::Cow;
 
+use coterie_disk::wal::{LogOffset, RecordHeader};
+use coterie_order::{PartitionCopy, Position, Term};
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::{
+    Effect, Effects, MalformedEffect, Timing, encode_actor, encode_database, is_expiry,
+};
+use coterie_store::store::region::is_mark;
+use coterie_store::store::{Half, Partition, PartitionGuard};
 
 use super::moved::Moved;
 use super::records::FOLLOWED;
 use super::{Engine, LONG_PIECE_BYTES};
-use crate::order::{PartitionCopy, Position, Term};
-use crate::store::effect::{
-    Effect, Effects, MalformedEffect, Timing, encode_actor, encode_database, is_expiry,
-};
-use crate::store::region::is_mark;
-use crate::store::{Half, Partition, PartitionGuard};
-use crate::wal::{LogOffset, RecordHeader};
 
 /// Tells whether a copy that is being filled has the keys at a place.
 pub type IsThere<'a> = &'a dyn Fn((DatabaseId, u64)) -> bool;

@@ -1,6 +1,11 @@
 //! Changes the replicas of a group's partitions together. `crates/order/src/group.rs` has the rules.
 
+use coterie_base::seams::has_threads;
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, Standing, Term, group};
 use coterie_protocol::{Actor, PartitionId, Version};
+use coterie_store::store::effect::{Effects, MalformedEffect};
+use coterie_store::store::{Partition, PartitionGuard};
 
 use super::backlog::{BYTES_MAX, EFFECTS_MAX};
 use super::followed::{Change, Checked, take};
@@ -9,11 +14,6 @@ use super::ordered::{encode_copy, next_header, start_of};
 use super::records::{COPY, EFFECTS, START};
 use super::sections::{self, Section};
 use super::{Engine, StartBody, TakesLong};
-use crate::order::{PartitionCopy, Position, Standing, Term, group};
-use crate::seams::has_threads;
-use crate::store::effect::{Effects, MalformedEffect};
-use crate::store::{Partition, PartitionGuard};
-use crate::wal::LogOffset;
 
 /// Size of the earlier changes from which a start record takes no more. Followers apply it in one go, and grant no lease
 /// meanwhile; a partial resynchronization brings the rest.
@@ -149,7 +149,7 @@ impl Engine {
 
     /// Returns whether the starts of a grouped term would bring only some partitions of a complete replica in sync (G6).
     pub fn would_become_partial(&self, starts: &[(PartitionId, StartBody)]) -> bool {
-        crate::seams::plant!(JoinsInPart, return false);
+        coterie_base::seams::plant!(JoinsInPart, return false);
         let standings = self.standings();
         let position = |id: &PartitionId| standings[id.index()].position;
         // Partitions that were never in a term would need a full resynchronization.
@@ -313,7 +313,7 @@ impl Engine {
             };
             let version = self.apply_taken(guard, before, change, effects, &mut moved);
             part.encode(version, &mut payload);
-            crate::seams::plant!(
+            coterie_base::seams::plant!(
                 LogsSectionsApart,
                 self.log_sections(version, &std::mem::take(&mut payload))
             );

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Joined, Position, Term};
 use coterie_protocol::{Actor, PartitionId};
 use tempfile::TempDir;
 
 use super::recovery_tests::{open, wait_for_room};
 use super::{Engine, StartBody};
-use crate::order::{Joined, Position, Term};
-use crate::wal::LogOffset;
 
 const ORDINARY: Term = Term::ZERO.next(Actor(1));
 const GROUPED: Term = ORDINARY.next_grouped(Actor(1));

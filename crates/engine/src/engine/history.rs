@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::{LogOffset, TailError, TailReader};
+use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::log_index::{ANCHOR_SPACING_BYTES, Anchor};
 
 use super::Engine;
 use super::past::decode_changes;
 use super::records::Payload;
 use super::sections::{self, Section};
-use crate::order::{PartitionCopy, Position, State};
-use crate::store::log_index::{ANCHOR_SPACING_BYTES, Anchor};
-use crate::wal::{LogOffset, TailError, TailReader};
 
 /// One call reads about this much of the log, so that its caller can do other work in between.
 pub(super) const SLICE_BYTES: u32 = 128 << 10;

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{PartitionId, Partitions};
 
 use super::Engine;
-use crate::wal::LogOffset;
 
 pub(super) struct UnloggedLocks {
     /// Whether each partition may have some. It changes only under the partition's lock.
@@ -33,7 +33,7 @@ impl Engine {
     /// Returns the partitions that may have an active intent, in ascending order. The intents that the others have had are
     /// dropped, or logged before the returned offset.
     pub fn with_active_intents(&self) -> (Vec<PartitionId>, LogOffset) {
-        crate::seams::plant!(ReadsPastActiveIntents, return Default::default());
+        coterie_base::seams::plant!(ReadsPastActiveIntents, return Default::default());
         let locks = &self.unlogged_locks;
         let has_one = |id: &PartitionId| {
             let may_exist = &locks.may_exist[id.index()];

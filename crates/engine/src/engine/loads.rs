@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::tier::{Address, Loaded, ReadError, Tier};
+use coterie_disk::tier::{Address, Loaded, ReadError, Tier};
 
 type Results = Arc<OnceLock<Vec<Result<Loaded, ReadError>>>>;
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
 use coterie_base::seams::watch;
 use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_protocol::PartitionId;
@@ -14,7 +15,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::loads::Load;
-use crate::lock::Mutex;
 
 /// Number of requests that run beside the workers. All of them may pass the checks of memory and disk at the same time.
 const THREADS_MAX: usize = 8;

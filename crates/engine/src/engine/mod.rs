@@ -68,16 +68,17 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use crate::config::{Config, log_durability};
-use crate::lock::{Mutex, place};
-use crate::order::group::PriorVotes;
 use arc_swap::ArcSwap;
+use coterie_base::databases::Databases;
+use coterie_base::lock::{Mutex, place};
 use coterie_base::working_memory::MemoryPool;
+use coterie_config::config::{Config, log_durability};
+use coterie_disk::wal::{self, Log, LogOffset};
+use coterie_order::group::PriorVotes;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
+use coterie_store::store::access::LfuSettings;
+use coterie_store::store::{AccessClock, Store, View};
 
-use crate::store::access::LfuSettings;
-use crate::store::{AccessClock, Databases, Store, View};
-use crate::wal::{self, Log, LogOffset};
 use tiering::{TierOptions, Tiering};
 
 pub use backlog::TakesLong;
@@ -174,8 +175,8 @@ impl EngineOptions {
         databases: u32,
         partitions: u16,
     ) -> EngineOptions {
-        let mut log = crate::wal::Options::new(directory);
-        log.segment_bytes = crate::wal::MIN_SEGMENT_BYTES;
+        let mut log = coterie_disk::wal::Options::new(directory);
+        log.segment_bytes = coterie_disk::wal::MIN_SEGMENT_BYTES;
         EngineOptions {
             directory: directory.to_owned(),
             databases,

@@ -4,14 +4,15 @@
 //! over at the same point, and have the same keys afterwards. A database that begins to have one order is closed first:
 //! each replica takes no more writes, and the leader merges what all of them have.
 
+use coterie_base::databases::Databases;
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_order::{PartitionCopy, Position, Term};
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_store::store::{Carry, Half, PartitionGuard};
 
 use super::Engine;
 use super::records::{CHANGED_OVER, MODES};
 use super::recovery::Problem;
-use crate::order::{PartitionCopy, Position, Term};
-use crate::store::{Carry, Databases, Half, PartitionGuard};
-use crate::wal::{LogOffset, Record};
 
 const IS_GOOD: u8 = 1;
 const HAS_TIME: u8 = 2;

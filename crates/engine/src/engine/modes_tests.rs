@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::clock::Clock;
+use coterie_base::databases::Databases;
+use coterie_disk::wal::{LogOffset, NoRoom};
+use coterie_order::Term;
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId};
+use coterie_store::store::contents::Contents;
+use coterie_store::store::effect::{Effect, OperationId, OperationKind};
+use coterie_store::store::{Half, Known};
 use proptest::prelude::*;
 
 use super::records::{CHANGED_OVER, COORDINATED, EFFECTS, START, effects_of};
 use super::recovery_tests::{moment, open, wait_for_room};
 use super::replicated_world::{Command, START_MS, Seen, command, key_of, make};
 use super::{Engine, ExpiryCycle, Scope, StartBody};
-use crate::clock::Clock;
-use crate::order::Term;
-use crate::store::contents::Contents;
-use crate::store::effect::{Effect, OperationId, OperationKind};
-use crate::store::{Databases, Half, Known};
-use crate::wal::{LogOffset, NoRoom};
 
 #[derive(Clone, Debug)]
 enum Step {

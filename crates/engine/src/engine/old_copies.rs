@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, Standing, Term, group};
 use coterie_protocol::PartitionId;
+use coterie_store::store::PartitionGuard;
 
 use super::Engine;
-use crate::order::{PartitionCopy, Position, Standing, Term, group};
-use crate::store::PartitionGuard;
-use crate::wal::LogOffset;
 
 /// For each partition that has an old copy, where that ends in the log.
 pub type OldCopyEnds = BTreeMap<PartitionId, LogOffset>;

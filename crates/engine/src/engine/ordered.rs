@@ -7,14 +7,14 @@ mod payloads;
 
 use std::sync::atomic::Ordering;
 
+use coterie_disk::wal::{LogOffset, Loss, RecordHeader};
+use coterie_order::{Outdated, PartitionCopy, Position, Standing, State, Term};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
+use coterie_store::store::{PartitionGuard, Store};
 
 use super::Engine;
 use super::modes::Modes;
 use super::records::{COPY, JOINED, START};
-use crate::order::{Outdated, PartitionCopy, Position, Standing, State, Term};
-use crate::store::{PartitionGuard, Store};
-use crate::wal::{LogOffset, Loss, RecordHeader};
 pub use payloads::StartBody;
 pub(super) use payloads::{decode_copy, encode_copy, numbers};
 
@@ -36,7 +36,7 @@ impl Engine {
     /// Before [`Engine::set_ordered`], on a member that no version before leaders has run: a partition that is not ordered has
     /// lost the record of that in a crash, and perhaps changes behind it (R11).
     pub fn resume_ordered(&self) {
-        crate::seams::plant!(TakesCrashForOldVersion, return);
+        coterie_base::seams::plant!(TakesCrashForOldVersion, return);
         self.order_the_rest(false, self.log.loss().or(Some(Loss::Reboot)));
     }
 
@@ -186,7 +186,7 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         self.tell_time(&mut guard);
         let standing = guard.change_copy(|copy| copy.promise(term))?;
-        crate::seams::plant!(UnsyncedPromise, {
+        coterie_base::seams::plant!(UnsyncedPromise, {
             self.log_copy(&mut guard);
             return Ok((standing, LogOffset::ZERO));
         });
@@ -230,7 +230,7 @@ impl Engine {
 
     /// Records that changes may be missing that were acknowledged (R11).
     pub(super) fn set_short(&self, loss: Loss) {
-        crate::seams::plant!(HidesLostTail, return);
+        coterie_base::seams::plant!(HidesLostTail, return);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_ordered() {

@@ -1,15 +1,15 @@
 //! Changes before a term, which come with its start. A replica that lacks them takes them in, in one record with what is known of
 //! its copy from then on: after a crash, it has both or neither.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Joined, Outdated, Position, Start};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::{MalformedEffect, Timing};
+use coterie_store::store::{PREFETCH_KEYS, PastChange};
 
 use super::Engine;
 use super::ordered::{StartBody, encode_copy};
 use super::records::JOINED;
-use crate::order::{Joined, Outdated, Position, Start};
-use crate::store::effect::{MalformedEffect, Timing};
-use crate::store::{PREFETCH_KEYS, PastChange};
-use crate::wal::LogOffset;
 
 /// Size of what is known of a copy, in bytes.
 pub(super) const COPY_BYTES: usize = 34;
@@ -101,7 +101,7 @@ impl Engine {
             return Ok(joined);
         }
         let mut taken = lacking.to_vec();
-        crate::seams::plant!(StartWithoutChanges, taken.clear());
+        coterie_base::seams::plant!(StartWithoutChanges, taken.clear());
         for change in &mut taken {
             let leader = change.version;
             change.version =

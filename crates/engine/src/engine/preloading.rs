@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use coterie_disk::tier::{Address, Loaded};
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::store::{Partition, PartitionGuard};
 
 use super::{Engine, MANY, sections};
-use crate::store::effect::{Effect, Effects};
-use crate::store::{Partition, PartitionGuard};
-use crate::tier::{Address, Loaded};
-use crate::wal::LogOffset;
 
 /// A window takes one part in this many of the memory, within these bounds in bytes.
 const WINDOW_FRACTION: u64 = 64;

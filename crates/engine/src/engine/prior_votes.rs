@@ -2,14 +2,14 @@
 //!
 //! The payload of a [`PRIOR_VOTES`] record is their term `u64`, and each vote in the form of a replica's state.
 
+use coterie_order::group::PriorVotes;
+use coterie_order::{PartitionCopy, Standing, State, Term};
 use coterie_protocol::PartitionId;
 
 use super::Engine;
 use super::ordered::{decode_copy, encode_copy};
 use super::past::COPY_BYTES;
 use super::records::{PRIOR_VOTES, node_header};
-use crate::order::group::PriorVotes;
-use crate::order::{PartitionCopy, Standing, State, Term};
 
 impl Engine {
     /// Notes how the partitions stand before the leader of a grouped term changes any, by its start or by a resynchronization.

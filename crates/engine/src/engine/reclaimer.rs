@@ -1,11 +1,12 @@
 //! Frees large values and whole databases on a thread of its own, so that no command waits for it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 
-use crate::lasting::vital_thread;
-use crate::store::Garbage;
+use coterie_base::lasting::vital_thread;
+use coterie_store::store::Garbage;
 
 /// Highest number of bundles in the queue. If it is full, the sender frees its bundle itself, which bounds memory.
 const QUEUE_MAX: usize = 1024;
@@ -38,7 +39,7 @@ impl Reclaimer {
         let counts = Arc::<Counts>::default();
         let shared = counts.clone();
         vital_thread("reclaimer", move || {
-            crate::wal::priority::give_way();
+            coterie_disk::wal::priority::give_way();
             bundles.into_iter().for_each(|bundle| shared.free(bundle));
         })?;
         Ok(Reclaimer { queue, counts })

@@ -3,7 +3,10 @@
 //! The number of a kind never changes and is never reused, because every version reads all older data. A reader that
 //! only selects records may compare kinds; one that looks into a payload uses [`Payload::decode`].
 
+use coterie_disk::wal::{LogOffset, RecordHeader};
+use coterie_order::{PartitionCopy, Position};
 use coterie_protocol::{Actor, DatabaseId, Epoch, Version};
+use coterie_store::store::effect::{MalformedEffect, split_actor};
 
 use super::MANY;
 use super::history::LoggedChange;
@@ -11,9 +14,6 @@ use super::modes::Modes;
 use super::ordered::{StartBody, decode_copy, numbers};
 use super::past::COPY_BYTES;
 use super::recovery::Problem;
-use crate::order::{PartitionCopy, Position};
-use crate::store::effect::{MalformedEffect, split_actor};
-use crate::wal::{LogOffset, RecordHeader};
 
 /// Kind of a record with a change of a single node or a leader: a sequence of effects.
 pub const EFFECTS: u8 = 1;

@@ -17,8 +17,14 @@ mod values;
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_base::clock::Clock;
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError};
+use coterie_disk::wal::{Log, LogOffset, Loss, OpenError};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
+use coterie_store::store::access::LfuSettings;
+use coterie_store::store::effect::MalformedEffect;
+use coterie_store::store::{AccessClock, Store};
 
 use super::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
 use super::eviction::Pool;
@@ -29,12 +35,6 @@ use super::replicated::Marks;
 use super::space::Expected;
 use super::tiering::{TierOptions, Tiering};
 use super::{Engine, EngineOptions, FORMAT, Watch};
-use crate::clock::Clock;
-use crate::store::access::LfuSettings;
-use crate::store::effect::MalformedEffect;
-use crate::store::{AccessClock, Store};
-use crate::wal::checkpoint::{Checkpoint, CheckpointError};
-use crate::wal::{Log, LogOffset, Loss, OpenError};
 use replay::{Change, Loader, Loading, Untimed};
 use share::Load;
 
@@ -135,8 +135,8 @@ pub(super) fn open(
     // The log is locked from here on: only now is it certain that nobody else uses the directory.
     let (log, recovery) = Log::open(options.log, start)?;
     let now_ms = Clock::System.now_ms();
-    let untimed =
-        crate::wal::untimed_end(&options.directory)?.map(|(end, left_ms)| Untimed { end, left_ms });
+    let untimed = coterie_disk::wal::untimed_end(&options.directory)?
+        .map(|(end, left_ms)| Untimed { end, left_ms });
     let segment_bytes = log.segment_bytes();
     let checkpoint = Checkpoint::open_latest(&options.directory)?;
     let seed = options.seed.unwrap_or(log.id() as u64);
@@ -183,7 +183,7 @@ pub(super) fn open(
         appliers: super::appliers::Appliers::new(options.threads),
         precopier: Default::default(),
         prior_votes: Default::default(),
-        old_copies: crate::lock::Mutex::new(OldCopies::new(options.partitions.count())),
+        old_copies: coterie_base::lock::Mutex::new(OldCopies::new(options.partitions.count())),
         discarded_files: Default::default(),
         everywhere: Default::default(),
         new_birth_pins: 0.into(),
@@ -200,7 +200,7 @@ pub(super) fn open(
         tiering,
         checkpoints,
         marks,
-        retention: crate::lock::Mutex::new(
+        retention: coterie_base::lock::Mutex::new(
             checkpoint
                 .as_ref()
                 .map(|it| decode_retention(it.metadata()))
@@ -209,7 +209,7 @@ pub(super) fn open(
         backup_log_start: Default::default(),
         backup_log_bytes: Default::default(),
         watch: Watch::default(),
-        lfu: crate::lock::Mutex::new(lfu),
+        lfu: coterie_base::lock::Mutex::new(lfu),
         segment_bytes,
     };
     let load = Load {
@@ -223,7 +223,7 @@ pub(super) fn open(
         untimed,
         old_copy_ends,
         threads: options.threads.max(1),
-        gate: crate::lock::RwLock::new(()),
+        gate: coterie_base::lock::RwLock::new(()),
     };
     let checkpoint_entries = load.run()?;
     load.find_old_copies();

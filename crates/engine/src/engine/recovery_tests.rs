@@ -13,16 +13,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_disk::wal::{self, NoRoom};
 use coterie_protocol::{DatabaseId, Partitions, Version};
+use coterie_store::store::cold::Wait;
+use coterie_store::store::contents::Contents;
+use coterie_store::store::effect::{Effect, StringEncoding};
+use coterie_store::store::{self, AccessClock, Attribute, Entry, Score, StreamId};
 use proptest::prelude::*;
 
 use self::strategies::{chapter, step};
 use super::{Engine, EngineOptions, ExpiryCycle, Moment, RecoveryError, Scope, Transaction};
-use crate::store::cold::Wait;
-use crate::store::contents::Contents;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::{self, AccessClock, Attribute, Entry, Score, StreamId};
-use crate::wal::{self, NoRoom};
 
 const DATABASES: u16 = 3;
 const PARTITIONS: u16 = 2;

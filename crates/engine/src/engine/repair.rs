@@ -3,16 +3,16 @@
 //! Replicas with the same position have the same keys. So the key's value at any position of this replica's history, and the
 //! changes in the own WAL since then, give its present value. Like spilling, the repair is no change, and is not logged.
 
+use coterie_order::{Position, Term};
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp};
+use coterie_store::store::effect::{Stamped, Timing};
+use coterie_store::store::module::Derived;
+use coterie_store::store::{AccessClock, Half, Partition, PartitionGuard};
 
 use super::Engine;
 use super::checkpoint::restore_plain;
 use super::deferred::Deferred;
 use super::history::{History, LoggedChange};
-use crate::order::{Position, Term};
-use crate::store::effect::{Stamped, Timing};
-use crate::store::module::Derived;
-use crate::store::{AccessClock, Half, Partition, PartitionGuard};
 
 /// Returns the position of a replica if that determines the keys of a database.
 fn shared_position(guard: &PartitionGuard<'_>, database: DatabaseId) -> Option<Position> {
@@ -114,7 +114,7 @@ impl Repair {
     }
 
     fn apply(&mut self, change: &LoggedChange<'_>) -> Option<()> {
-        crate::seams::plant!(RepairsWithoutReplay, return Some(()));
+        coterie_base::seams::plant!(RepairsWithoutReplay, return Some(()));
         let (access, version) = (AccessClock::new(0, None), change.version);
         self.scratch
             .begin_change(version, version, Timing::of(change.effects));
@@ -136,8 +136,9 @@ impl Repair {
 
 #[cfg(test)]
 mod tests {
+    use coterie_store::store::effect::Effect;
+
     use super::*;
-    use crate::store::effect::Effect;
 
     #[test]
     fn only_a_copy_to_its_own_key_fails_a_repair() {

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::records::{COORDINATED, FORGET, RECEIVED};
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
+use coterie_disk::wal::{LogOffset, RecordHeader};
+use coterie_order::PartitionCopy;
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
+use coterie_store::store::cold::{ColdError, Wait};
+use coterie_store::store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_actor};
+use coterie_store::store::{Half, Merged, Partition, PartitionGuard};
 use smallvec::SmallVec;
 
+use super::records::{COORDINATED, FORGET, RECEIVED};
 use super::{Engine, MANY};
-use crate::order::PartitionCopy;
-use crate::store::cold::{ColdError, Wait};
-use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_actor};
-use crate::store::{Half, Merged, Partition, PartitionGuard};
-use crate::wal::{LogOffset, RecordHeader};
 
 type Guards<'a> = SmallVec<PartitionGuard<'a>, 1>;
 
@@ -61,7 +61,7 @@ impl Engine {
 
     /// The same for several records at once.
     pub fn prefetch_all<'a>(&self, records: impl Iterator<Item = (DatabaseId, &'a [u8])>) {
-        let mut keys = crate::store::Prefetch::new(&self.store);
+        let mut keys = coterie_store::store::Prefetch::new(&self.store);
         for (database, effects) in records {
             if let Some(Ok((database, effect))) = Effects::new(database, effects).next()
                 && let Some(key) = effect.key()
@@ -337,7 +337,7 @@ impl Engine {
         guards: &mut [PartitionGuard<'_>],
         effects: Stamped<'_>,
     ) -> Result<bool, MalformedEffect> {
-        let access = self.access_at(crate::clock::Clock::System.now_ms());
+        let access = self.access_at(coterie_base::clock::Clock::System.now_ms());
         let mut is_new = false;
         for effect in effects {
             let (database, effect, stamp) = effect?;

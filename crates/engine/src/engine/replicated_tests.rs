@@ -3,10 +3,10 @@
 
 use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::{Actor, Epoch};
+use coterie_store::store::Kind;
 use proptest::prelude::*;
 
 use super::replicated_world::{Command, KEYS, Node, START_MS, Step, World, step};
-use crate::store::Kind;
 
 proptest! {
     // Every case syncs files dozens of times: a quarter of the usual number of cases is enough.

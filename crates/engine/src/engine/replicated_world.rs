@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_store::store::contents::Contents;
+use coterie_store::store::effect::{Effect, StringEncoding};
+use coterie_store::store::{BUCKETS, Half, Kind, Score, StreamId};
 use futures_util::FutureExt;
 use proptest::prelude::*;
 
 use super::records::{COORDINATED, effects_of};
 use super::recovery_tests::{attribute, element_of, moment, open, wait_for_room};
 use super::{Engine, ExpiryCycle, Scope};
-use crate::store::contents::Contents;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::{BUCKETS, Half, Kind, Score, StreamId};
-use crate::wal::LogOffset;
 
 pub(super) const KEYS: u8 = 6;
 const FIELDS: u8 = 3;
@@ -288,8 +288,8 @@ impl Node {
             let (mut keys, mut state) = (Vec::new(), Vec::new());
             let partition = other.engine.store().lock_merging(id);
             for (database, floor) in partition.floors() {
-                crate::store::effect::encode_database(database, &mut state);
-                crate::store::effect::encode_stamp(floor, &mut state);
+                coterie_store::store::effect::encode_database(database, &mut state);
+                coterie_store::store::effect::encode_stamp(floor, &mut state);
                 Effect::Clear.encode(&mut state);
             }
             for bucket in 0..BUCKETS {

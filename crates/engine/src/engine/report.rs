@@ -1,12 +1,12 @@
 //! Notices, together with the change that has to be committed before they are sent.
 
+use coterie_base::events::Subkeys;
+use coterie_disk::wal::LogOffset;
+use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{Discards, ExpiryDetail, Half, PartitionGuard};
 
 use super::watch::Notice;
-use crate::order::Term;
-use crate::store::events::Subkeys;
-use crate::store::{Discards, ExpiryDetail, Half, PartitionGuard};
-use crate::wal::LogOffset;
 
 /// The notices of one transaction, or of one step of expiry.
 pub struct Report {

@@ -3,7 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::RecordHeader;
+use coterie_order::{PartitionCopy, Position, State, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::Partition;
+use coterie_store::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys, Progress, is_replayed};
+use coterie_store::store::effect::{Effect, MalformedEffect, Timing};
+use coterie_store::store::module::Derived;
 
 use super::checkpoint::{begin_plain, encode_entry};
 use super::deferred::Deferred;
@@ -11,12 +17,6 @@ use super::filling::SLICE_BYTES;
 use super::history::LoggedChange;
 use super::records::{REPLAYED, REWOUND};
 use super::{Engine, Piece};
-use crate::order::{PartitionCopy, Position, State, Term};
-use crate::store::Partition;
-use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys, Progress, is_replayed};
-use crate::store::effect::{Effect, MalformedEffect, Timing};
-use crate::store::module::Derived;
-use crate::wal::RecordHeader;
 
 /// How a replica differs from an earlier point of its history.
 pub struct Divergence {
@@ -80,7 +80,7 @@ impl Engine {
         };
         let end = self.log.appended();
         let mut collect = |partition, change: LoggedChange<'_>| {
-            crate::seams::plant!(KeepsDivergedKeys, return);
+            coterie_base::seams::plant!(KeepsDivergedKeys, return);
             // Setting the time back has removed keys without naming them.
             let is_set_back = Timing::of(change.effects).set_back_from_ms.is_some();
             if let Some(divergence) = ahead.get_mut(&partition)
@@ -146,7 +146,7 @@ impl Engine {
         term: Term,
         change: &LoggedChange<'_>,
     ) -> Result<bool, MalformedEffect> {
-        crate::seams::plant!(
+        coterie_base::seams::plant!(
             ReplaysOnlyCurrentTerm,
             if change.position.term < term {
                 return self.apply_history(

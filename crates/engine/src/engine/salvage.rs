@@ -8,12 +8,12 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion, Version};
+use coterie_store::rdb::Payloads;
+use coterie_store::store::cold::{PinnedQueue, encode_damaged};
+use coterie_store::store::{Entry, Partition};
 
 use super::Engine;
 use super::checkpoint::{DAMAGED, Saved, begin_plain, encode_entry, entries_of};
-use crate::rdb::Payloads;
-use crate::store::cold::{PinnedQueue, encode_damaged};
-use crate::store::{Entry, Partition};
 
 /// The folder of the files, in the data directory.
 const FOLDER: &str = "salvaged";

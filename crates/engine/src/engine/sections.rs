@@ -7,13 +7,13 @@
 //! A follower's record of a batch has the sections of several transactions in a row. Those of one have the same end in the
 //! leader's log.
 
+use coterie_disk::wal::{LogOffset, Record, RecordHeader};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::MalformedEffect;
 
 use super::records::{BATCH, Payload, SECTIONS};
 use super::recovery::Problem;
 use super::{Engine, MANY};
-use crate::store::effect::MalformedEffect;
-use crate::wal::{LogOffset, Record, RecordHeader};
 
 /// Size of a section without its payload, in bytes.
 pub(super) const HEADER_BYTES: usize = 17;

@@ -3,15 +3,15 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use coterie_base::databases::Databases;
+use coterie_config::config::MaxmemoryPolicy;
 use coterie_protocol::{DatabaseId, Stamp, Version};
+use coterie_store::store::effect::{Effect, StringEncoding};
 use proptest::prelude::*;
 
 use super::recovery_tests::{moment, wait_for_room};
 use super::replicated_world::{Node, START_MS, at_once};
 use super::{EvictionPolicy, EvictionSettings, Replacement, Scope, Transaction};
-use crate::config::MaxmemoryPolicy;
-use crate::store::Databases;
-use crate::store::effect::{Effect, StringEncoding};
 
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
 const REPLICAS: usize = 3;

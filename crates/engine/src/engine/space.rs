@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
+use coterie_store::store::Account;
 
 use super::Engine;
-use crate::store::Account;
 
 /// Added to each estimate, in bytes: covers the index, the writer's buffers, and data of almost no size.
 const LEAST: u64 = 2 << 20;

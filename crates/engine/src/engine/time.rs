@@ -4,14 +4,14 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use coterie_base::clock::Clock;
+use coterie_disk::wal::RecordHeader;
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::PartitionGuard;
+use coterie_store::store::effect::Timing;
 
 use super::Engine;
 use super::records::EFFECTS;
-use crate::clock::Clock;
-use crate::store::PartitionGuard;
-use crate::store::effect::Timing;
-use crate::wal::RecordHeader;
 
 /// How far a partition's time may be ahead of its leader's clock, in milliseconds. It then stands still until the clock has
 /// caught up, as after a failover between clocks that differ a little. Only the lengths of expiries depend on this.
@@ -162,7 +162,7 @@ impl Engine {
     /// Logs that time has passed in a partition that this node leads, so that all replicas and replays know which keys are
     /// gone. Returns the time up to which keys may be removed here.
     pub(super) fn pass_time(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> u64 {
-        crate::seams::plant!(
+        coterie_base::seams::plant!(
             FollowerExpires,
             if !guard.is_led() {
                 return now_ms;

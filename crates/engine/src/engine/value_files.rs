@@ -5,11 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coterie_disk::tier::{FileId, LocalFiles, Scanned, Tier, ValueStore};
+use coterie_disk::wal::DirectoryLock;
+use coterie_disk::wal::checkpoint::Checkpoint;
+
 use super::checkpoint::Manifest;
 use super::tiering::VALUES_FOLDER;
-use crate::tier::{FileId, LocalFiles, Scanned, Tier, ValueStore};
-use crate::wal::DirectoryLock;
-use crate::wal::checkpoint::Checkpoint;
 
 /// A value file that a checkpoint needs.
 #[derive(Debug)]
@@ -83,7 +84,7 @@ fn first_damage(tier: &Arc<Tier>, file: FileId, bytes: u32) -> Option<String> {
     })
 }
 
-/// Follows [`crate::wal::repair`], and describes each change. Missing files are replaced by empty ones, so that the node
+/// Follows [`coterie_disk::wal::repair`], and describes each change. Missing files are replaced by empty ones, so that the node
 /// starts and reports their values as damaged. If `keeps_unlisted`, as after the loss of a checkpoint, the files that a start
 /// would delete are renamed.
 ///
@@ -127,7 +128,7 @@ pub(super) fn move_unlisted(directory: &Path, manifest: &Manifest) -> io::Result
     let (local, mut steps) = (local_files(directory), Vec::new());
     for (file, _) in local.list()? {
         if !manifest.files.contains_key(&file) {
-            let kept = crate::wal::move_away(&local.path(file)).map_err(io::Error::other)?;
+            let kept = coterie_disk::wal::move_away(&local.path(file)).map_err(io::Error::other)?;
             steps.push(kept.to_string());
         }
     }

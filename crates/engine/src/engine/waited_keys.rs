@@ -7,13 +7,12 @@
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use coterie_base::lock::{Mutex, MutexGuard, place};
+use coterie_base::wakeups::is_held_back;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::Attribute;
+use coterie_store::store::effect::{Effect, Effects, Kind};
 use tokio::sync::Notify;
-
-use crate::lock::{Mutex, MutexGuard, place};
-use crate::store::Attribute;
-use crate::store::effect::{Effect, Effects, Kind};
-use crate::wakeups::is_held_back;
 
 /// Place of a waiting client in queues, numbered by arrival.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -291,10 +290,10 @@ impl Serving<'_> {
 
 #[cfg(test)]
 mod tests {
+    use coterie_base::wakeups::without_wakeups;
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::wakeups::without_wakeups;
 
     #[test]
     fn a_worker_wakes_the_serving_task_only_for_what_it_has_left() {

@@ -6,12 +6,12 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use coterie_base::events::{EventClasses, Subkeys};
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::store::{Departure, Expiry, ExpiryDetail, Half, PartitionGuard};
 
 use super::{Basis, Engine, Report, Role};
-use crate::store::effect::{Effect, Effects};
-use crate::store::events::{EventClasses, Subkeys};
-use crate::store::{Departure, Expiry, ExpiryDetail, Half, PartitionGuard};
 
 /// Filter of notices: classes of events, and whether changed keys are included.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use coterie_config::config::Config;
+use coterie_engine::engine::Moment;
+use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
+use coterie_replication::replication::ordered::ReadIndex;
+use coterie_replication::replication::{EpochGuard, ReadKey, Routes};
 
 use super::call::SecondStep;
 use super::offload::narrowing::Held;
 use super::reply_limit;
-use crate::config::Config;
-use crate::engine::Moment;
 use crate::node::Node;
 use crate::node::long_commands::Running;
 use crate::node::metadata_lease::MetadataState;
 use crate::node::statistics::Tally;
-use crate::order::Term;
-use crate::replication::ordered::ReadIndex;
-use crate::replication::{EpochGuard, ReadKey, Routes};
 
 /// State that the commands of one batch share.
 pub struct Batch {
@@ -56,7 +56,7 @@ impl Batch {
     pub fn begin(node: &Node) -> Self {
         let config = node.config.load_full();
         let replication = node.replication().filter(|it| it.is_clustered());
-        let began_ns = replication.map(|_| crate::clock::now_ns());
+        let began_ns = replication.map(|_| coterie_base::clock::now_ns());
         Batch {
             moment: node.moment(&config),
             reply_limit: reply_limit::of_clients(&config),

@@ -5,7 +5,14 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use coterie_base::events::EventClasses;
+use coterie_disk::wal::NoRoom;
+use coterie_engine::engine::Transaction;
+use coterie_engine::engine::links::Links;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
+use coterie_store::store::View;
+use coterie_store::store::effect::Effect;
+use coterie_store::store::module::Tag;
 use futures_util::{FutureExt, TryFutureExt};
 
 use super::admission::resources::{UNCHECKED_BYTES, check_growth, record_bytes};
@@ -15,15 +22,8 @@ use super::reply::{encoded, error};
 use super::session::Session;
 use super::spec::{CommandSpec, Flags};
 use super::{CommandError, CommandResult, reply_limit};
-use crate::engine::Transaction;
-use crate::engine::links::Links;
 use crate::node::Node;
 use crate::node::cluster_view::is_cluster;
-use crate::store::View;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::module::Tag;
-use crate::wal::NoRoom;
 
 /// Size of changes from which making them a second time takes longer than the wait for room.
 const COSTLY_BYTES: usize = 32 << 20;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::try_aside;
+use coterie_cluster::topology::{Amendment, Entries};
 use tokio::sync::SemaphorePermit;
 
 use super::CommandError;
-use crate::aside::try_aside;
 use crate::node::Node;
 use crate::node::agreed_value::AgreedValue;
 use crate::node::cluster_view::ProposalError;
-use crate::topology::{Amendment, Entries};
 
 /// Number of drafts after which a change gives way to those of other nodes.
 const DRAFTS_MAX: usize = 200;

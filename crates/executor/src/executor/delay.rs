@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_engine::engine::loads::Load;
 use coterie_protocol::PartitionId;
+use coterie_replication::replication::Peer;
+use coterie_replication::replication::ordered::Ticket;
 
-use crate::engine::loads::Load;
 use crate::node::Node;
 use crate::node::long_commands::{End, Needs};
 use crate::node::request_latency::Phase;
-use crate::replication::Peer;
-use crate::replication::ordered::Ticket;
 
 /// Pause before a request is tried again whose partition is moving.
 const MOVING_PAUSE: Duration = Duration::from_millis(10);

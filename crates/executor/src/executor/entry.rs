@@ -5,8 +5,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use coterie_base::working_memory::Overdraft;
+use coterie_cluster::topology::BoxFuture;
+use coterie_config::config::Config;
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
+use coterie_replication::replication::Operation;
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
@@ -27,12 +30,9 @@ use super::session::Session;
 use super::spec::Flags;
 use super::statistics::Pending;
 use super::{CommandError, CommandResult, commit, table};
-use crate::config::Config;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
 use crate::node::request_latency::{Phase, Timer};
-use crate::replication::Operation;
-use crate::topology::BoxFuture;
 
 /// Maximum number of requests that share a batch and one wait for their commit.
 const BATCH_REQUESTS: usize = 256;

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use coterie_base::working_memory::PoolExhausted;
+use coterie_disk::wal::NoRoom;
 
 use super::blocking::Wait;
-use crate::wal::NoRoom;
 
 /// Result of a handler. `Ok` means that it has written its reply.
 pub type CommandResult = Result<(), CommandError>;

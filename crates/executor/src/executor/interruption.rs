@@ -3,9 +3,9 @@
 use std::cell::Cell;
 
 use coterie_protocol::Request;
+use coterie_store::store::module::command::{Error, Outcome};
 
 use super::{CommandError, table};
-use crate::store::module::command::{Error, Outcome};
 
 /// The work that a command has announced, and the reason for which the server has interrupted it.
 pub struct Progress<R> {

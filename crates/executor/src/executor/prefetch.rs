@@ -1,10 +1,10 @@
 //! Tells the store which data the next requests of a pipeline need.
 
 use coterie_protocol::{DatabaseId, PartitionId, Request};
+use coterie_store::store::{PREFETCH_KEYS, Prefetch, Store};
 
 use super::spec::{Categories, CommandSpec, Flags};
 use super::table::{self, Command};
-use crate::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// The command of a request and the partition of its only key, as far as they are known before it is executed.
 #[derive(Clone, Copy, Default)]

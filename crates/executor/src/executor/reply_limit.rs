@@ -7,16 +7,15 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock};
 
+use coterie_config::config::Config;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use rustix::process::{Resource, getrlimit};
 
 use super::CommandError;
 use super::reply::error_line;
-use crate::config::Config;
-use crate::node::Node;
 use crate::node::clients::Client;
 use crate::node::reply_memory::{ReplyMemory, TINY_BYTES};
-use crate::node::usable_memory;
+use crate::node::{Node, usable_memory};
 
 /// The encoded error that replaces a reply.
 pub const TOO_LARGE: &[u8] =

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use coterie_disk::wal::NoRoom;
 use coterie_protocol::Request;
 
 use super::cold::delay::after_miss;
@@ -13,7 +14,6 @@ use super::spec::CommandSpec;
 use super::{CommandError, working_memory};
 use crate::node::Node;
 use crate::node::long_commands::Needs;
-use crate::wal::NoRoom;
 
 /// Maximum number of times that a request is routed again because this node no longer leads.
 const REFUSALS_MAX: u16 = 400;

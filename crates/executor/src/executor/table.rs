@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::sync::OnceLock;
 
 use coterie_protocol::{OwnedRequest, Request, RespVersion};
+use coterie_store::store::Entry;
 use hashbrown::HashTable;
 
 use super::spec::CommandSpec;
 use super::{CommandError, Deferred};
 use crate::node::Node;
-use crate::store::Entry;
 
 type Comparison =
     fn(&Node, Request<'_>, [Vec<u8>; 2], RespVersion) -> Result<Deferred, CommandError>;

@@ -6,8 +6,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
+use coterie_base::wakeups::{is_worker, set_promised, without_wakeups};
+
 use crate::node::Node;
-use crate::wakeups::{is_worker, set_promised, without_wakeups};
 
 /// Number of reads in a row after which a client counts as the only active one of its thread.
 const ALONE_AFTER: u32 = 8;

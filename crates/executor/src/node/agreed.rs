@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
+use coterie_cluster::topology::Common;
+use coterie_config::acl::{Acl, User};
+use coterie_config::config::Config;
 use tokio::sync::{RwLock, RwLockReadGuard, Semaphore, watch};
 
 use super::metadata_lease::MetadataLease;
-use crate::acl::{Acl, User};
-use crate::config::Config;
-use crate::topology::Common;
 
 /// The users and settings that a node's own files and flags gave it at the start.
 pub struct Own {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use coterie_base::lock::Mutex;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -10,8 +12,6 @@ use super::Node;
 use super::agreed_value::{AgreedValue, Importance};
 use super::cluster_view::own_id;
 use super::last_backup::NEXT_WITHIN_MS;
-use crate::lock::Mutex;
-use crate::wal::LogOffset;
 
 /// Least time for which a destination is waited for. It suffices for a daily schedule, whose interval is unknown at first.
 const PATIENCE_MIN_MS: u64 = 26 * 3_600_000;

@@ -6,7 +6,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_engine::engine::{PlaceId, WaitedKeys};
 use coterie_protocol::{DatabaseId, OwnedRequest};
+use coterie_store::store::Kind;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -14,9 +17,6 @@ use super::origin::Origin;
 use super::outstanding::Outstanding;
 use super::route_checks::RouteChecks;
 use super::turns::Turns;
-use crate::engine::{PlaceId, WaitedKeys};
-use crate::lock::{Mutex, place};
-use crate::store::Kind;
 
 /// The request of a blocked client, and the keys that it waits for.
 pub struct Interest {

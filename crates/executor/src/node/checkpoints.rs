@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::wal::priority;
+use coterie_engine::engine::CheckpointError;
 use tokio::sync::oneshot;
 
 use super::Node;
-use crate::engine::CheckpointError;
-use crate::wal::priority;
 
 /// Makes a checkpoint on a thread of its own and waits for it.
 pub async fn make_checkpoint(node: &Arc<Node>) -> Result<(), CheckpointError> {
@@ -94,8 +94,9 @@ fn is_too_long(grown: u64, limit: u64, last_checkpoint: Option<u64>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use coterie_config::config::Config;
+
     use super::*;
-    use crate::config::Config;
 
     #[test]
     fn large_data_is_not_written_again_after_little_log() {

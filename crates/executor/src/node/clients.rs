@@ -6,14 +6,14 @@ mod registry;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::lock::{Mutex, place};
 use bytes::Bytes;
+use coterie_base::clock::now_ns;
+use coterie_base::lock::{Mutex, place};
+use coterie_config::acl::Account;
+use coterie_config::config::OutputBufferLimit;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::sync::Notify;
 
-use crate::acl::Account;
-use crate::clock::now_ns;
-use crate::config::OutputBufferLimit;
 use crate::node::client_totals::{StateCounts, States};
 use crate::node::ports::PortKind;
 use crate::node::pubsub::{Outbox, TooSlow};

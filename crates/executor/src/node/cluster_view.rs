@@ -15,17 +15,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_cluster::topology::{
+    Amendment, Member, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Topology, Wait,
+};
+use coterie_config::config::Config;
+use coterie_config::config::doors::Door;
+use coterie_disk::wal::{Log, LogOffset, NoRoom};
 use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Partitions};
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use crate::config::Config;
-use crate::config::doors::Door;
 use crate::node::Node;
-use crate::topology::{
-    Amendment, Member, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Topology, Wait,
-};
-use crate::wal::{Log, LogOffset, NoRoom};
 
 pub use layout::{LayoutState, LayoutStatus};
 pub use masters::{is_one_of_masters, own_share};
@@ -77,7 +77,7 @@ pub trait Cluster: Send + Sync {
     }
 
     /// Returns why a lost member is not replaced. Only the metadata leader knows.
-    fn healing_blocked(&self) -> Option<crate::topology::healing::Blocked> {
+    fn healing_blocked(&self) -> Option<coterie_cluster::topology::healing::Blocked> {
         None
     }
 

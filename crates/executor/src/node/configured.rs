@@ -2,10 +2,9 @@
 
 use std::sync::atomic::AtomicBool;
 
+use coterie_config::acl::file::Users;
+use coterie_config::config::Config;
 use tokio::sync::Notify;
-
-use crate::acl::file::Users;
-use crate::config::Config;
 
 /// Settings and users before any command has changed them.
 #[derive(Clone)]

@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-
-use crate::lock::Mutex;
 
 /// Number of distributed transactions with scripts that a node coordinates at once. Each needs a thread.
 const SCRIPTS_MAX: usize = 64;

@@ -3,14 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use coterie_cluster::topology::Member;
+use coterie_config::config::EndpointType;
 use coterie_protocol::NodeId;
 
 use super::Node;
 use super::clients::Client;
 use super::cluster_view::ClusterView;
 use super::ports::{ClientPorts, PeerPorts, PortKind, port_in_topology};
-use crate::config::EndpointType;
-use crate::topology::Member;
 
 /// How a client can reach the members.
 #[derive(Debug)]

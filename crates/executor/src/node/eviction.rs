@@ -1,14 +1,16 @@
 //! Keeps a node's data within its share of `maxmemory`.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
+
+use coterie_base::clock::now_ns;
+use coterie_config::config::{Config, MaxmemoryPolicy};
+use coterie_engine::engine::tiering::TierSettings;
+use coterie_engine::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 
 use super::Node;
 use super::memory::has_statistics;
-use crate::clock::now_ns;
-use crate::config::{Config, MaxmemoryPolicy};
-use crate::engine::tiering::TierSettings;
-use crate::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 
 const UNLIMITED: u64 = u64::MAX;
 /// Keys that are colder than another leader's victims go until one part in this many of the limit is free.

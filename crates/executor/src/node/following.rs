@@ -1,13 +1,13 @@
 //! The state of a node that follows a Redis or Valkey, alone or with its cluster (`REPLICAOF`).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use coterie_base::lock::Mutex;
+use coterie_config::config::Address;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
-
-use crate::config::Address;
-use crate::lock::Mutex;
 
 /// The order to follow a source. It outlasts restarts, and all nodes of a cluster agree on it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub struct Progress {
     pub last_error: String,
     /// Whether nothing more happens until the next order.
     pub is_stopped: bool,
-    /// When this node last had news of the runner, by [`crate::clock::now_ns`].
+    /// When this node last had news of the runner, by [`coterie_base::clock::now_ns`].
     #[serde(skip)]
     pub told_ns: u64,
 }
@@ -114,7 +114,7 @@ pub struct Following {
     plan: watch::Sender<Option<Plan>>,
     /// Whether there is a plan. Every command asks.
     is_on: AtomicBool,
-    /// Until when this node may apply the source's changes, by [`crate::clock::now_ns`].
+    /// Until when this node may apply the source's changes, by [`coterie_base::clock::now_ns`].
     pub lease_ns: AtomicU64,
     /// The state of the links.
     pub progress: Mutex<Progress>,

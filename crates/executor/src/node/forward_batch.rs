@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_cluster::topology::BoxFuture;
+use coterie_cluster::transport::CallError;
+use coterie_order::Term;
 use coterie_protocol::internal::batch::Head;
+use coterie_replication::replication::ordered::Partitions;
+use coterie_replication::replication::{Operation, Peer};
 use tokio::time::Instant;
 
 use super::outstanding::Subject;
-use crate::order::Term;
-use crate::replication::ordered::Partitions;
-use crate::replication::{Operation, Peer};
-use crate::topology::BoxFuture;
-use crate::transport::CallError;
 
 pub(crate) struct ForwardBatch {
     pub peer: Arc<Peer>,

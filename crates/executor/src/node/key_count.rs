@@ -1,8 +1,9 @@
 //! The number of keys that a node stores.
 
+use coterie_store::store::Partition;
+use coterie_store::store::cold::ColdTotals;
+
 use super::Node;
-use crate::store::Partition;
-use crate::store::cold::ColdTotals;
 
 /// Counts the keys of all databases, with those of replicas; `None` if a partition stays locked. It may block briefly.
 pub fn count_keys(node: &Node) -> Option<usize> {

@@ -1,10 +1,12 @@
 //! The time of the last good backup, which is an agreed value.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_disk::wal::LogOffset;
 
 use super::agreed_value::{AgreedValue, Importance};
 use super::{Node, backup_bookmarks};
-use crate::wal::LogOffset;
 
 /// Time after a backup for which a node keeps what the next one needs. It suffices for a weekly schedule.
 pub(super) const NEXT_WITHIN_MS: u64 = 8 * 24 * 3_600_000;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 
 /// Number of samples kept of each event, at most one per second.
 const SAMPLES_MAX: usize = 160;

@@ -1,11 +1,11 @@
 //! Leader, term and lease of each partition, as far as this node knows.
 
 use coterie_protocol::{NodeId, PartitionId};
+use coterie_replication::replication::Replication;
+use coterie_replication::replication::ordered::Leader;
 
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
-use crate::replication::Replication;
-use crate::replication::ordered::Leader;
 
 /// The leader of a partition, as this node knows it.
 #[derive(Clone, Copy)]

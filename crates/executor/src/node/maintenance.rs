@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use crate::lasting::vital_thread;
+use coterie_base::lasting::vital_thread;
+use coterie_store::store::module::Turn;
+
 use crate::node::Node;
-use crate::store::module::Turn;
 
 /// Pause after a key that a long command holds.
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
@@ -16,7 +17,7 @@ pub fn start(node: &Node) -> io::Result<()> {
     let engine = Arc::downgrade(&node.engine);
     // It keeps the normal priority, since commands may wait for the state that it works on.
     let maintainer = vital_thread("maintenance", move || {
-        crate::allocator::arena::join();
+        coterie_base::allocator::arena::join();
         let next = || {
             let engine = engine.upgrade().filter(|it| !it.tiering().is_closed())?;
             Some(engine.store().next_maintenance())

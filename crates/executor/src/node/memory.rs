@@ -2,10 +2,11 @@
 
 use std::io;
 
+use coterie_base::allocator::{Controls, Statistics, controls};
+
 use super::Node;
-use crate::allocator::{Controls, Statistics, controls};
-pub use crate::system::total_memory as total_system_bytes;
-use crate::system::{Resident, resident_memory};
+pub use coterie_base::system::total_memory as total_system_bytes;
+use coterie_base::system::{Resident, resident_memory};
 
 /// Memory of the process, in bytes.
 #[derive(Clone, Copy, Debug, Default)]

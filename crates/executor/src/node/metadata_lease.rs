@@ -7,9 +7,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 
+use coterie_base::clock::now_ns;
+use coterie_base::lock::Mutex;
+
 use super::Node;
-use crate::clock::now_ns;
-use crate::lock::Mutex;
 
 /// How long a lease lasts from its request. All nodes must use the same value.
 pub const LEASE_NS: u64 = 2_000_000_000;

@@ -61,23 +61,23 @@ mod working_memory;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::lock::Mutex;
 use arc_swap::ArcSwap;
 use coterie_base::audit::AuditLog;
+use coterie_base::clock::Clock;
+use coterie_base::lock::Mutex;
+use coterie_config::acl::{Acl, KnownCommands};
+use coterie_config::config::{Config, Durability};
+use coterie_config::tls::Certificates;
+pub use coterie_engine::engine::long_commands;
+use coterie_engine::engine::{Engine, EvictionPolicy, Moment};
+use coterie_lua::lua::functions::Functions;
+use coterie_lua::lua::scripts::Scripts;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_replication::replication::Replication;
+use coterie_store::store::access::LfuSettings;
+use coterie_store::store::{AccessClock, Partition, View};
 use tokio::sync::watch;
 
-use crate::acl::{Acl, KnownCommands};
-use crate::clock::Clock;
-use crate::config::{Config, Durability};
-pub use crate::engine::long_commands;
-use crate::engine::{Engine, EvictionPolicy, Moment};
-use crate::lua::functions::Functions;
-use crate::lua::scripts::Scripts;
-use crate::replication::Replication;
-use crate::store::access::LfuSettings;
-use crate::store::{AccessClock, Partition, View};
-use crate::tls::Certificates;
 use blocked::BlockedClients;
 use clients::Registry;
 use cluster_view::Cluster;
@@ -322,7 +322,7 @@ impl Node {
         config: Config,
         commands: &'static KnownCommands,
     ) -> Arc<Node> {
-        let options = crate::engine::EngineOptions::for_tests(directory, 16, 4);
+        let options = coterie_engine::engine::EngineOptions::for_tests(directory, 16, 4);
         let (engine, _) = Engine::open(options).unwrap();
         Node::new(engine, config, Clock::System, commands)
     }

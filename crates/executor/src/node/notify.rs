@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
+use coterie_base::events::EventClasses;
+use coterie_base::lock::{Mutex, place};
+use coterie_config::config::OutputBufferLimit;
+use coterie_engine::engine::{Notice, Report, Role, Wanted};
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
 use coterie_protocol::{DatabaseId, NodeId};
+use coterie_replication::replication::peers::NodeSet;
+use coterie_replication::replication::{Peer, Replication};
+use coterie_store::store::Departure;
 
-use crate::config::OutputBufferLimit;
-use crate::engine::{Notice, Report, Role, Wanted};
-use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::cluster_view::masters::publishes_events;
 use crate::node::pubsub::Topic;
 use crate::node::tracking::Writer;
-use crate::replication::peers::NodeSet;
-use crate::replication::{Peer, Replication};
-use crate::store::Departure;
-use crate::store::events::EventClasses;
 
 /// Maximum number of invalidated keys that another node handles at once.
 const KEYS_PER_FRAME: usize = 1024;

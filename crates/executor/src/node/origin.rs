@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use coterie_config::acl::Account;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::time::Instant;
 
 use super::Node;
 use super::clients::Client;
-use crate::acl::Account;
 
 /// Quorums of a connection's requests (`COTERIE.CONSISTENCY`, `READONLY`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -9,7 +9,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_cluster::topology::BoxFuture;
+use coterie_cluster::transport::CallError;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::loads::Loads;
+use coterie_order::Term;
 use coterie_protocol::{OwnedRequest, PartitionId, RequestList, RequestPlace};
+use coterie_replication::replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
+use coterie_store::store::Half;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -17,14 +24,7 @@ use super::forward_batch::ForwardBatch;
 use super::reply_memory::ReplyMemory;
 use super::request_latency::Timer;
 use super::turns::Served;
-use crate::engine::loads::Loads;
 use crate::node::messages::PendingMessages;
-use crate::order::Term;
-use crate::replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
-use crate::store::Half;
-use crate::topology::BoxFuture;
-use crate::transport::CallError;
-use crate::wal::LogOffset;
 
 /// Memory of a write in the lists, besides its request.
 const ENTRY_BYTES: usize = size_of::<(HeldReply, Subject, Led)>();

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

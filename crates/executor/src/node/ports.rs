@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use coterie_config::config::Config;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::config::Config;
 
 /// The kind of port that a client has connected to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 
 /// Number of samples that are averaged, as in Redis.
 const SAMPLES: usize = 16;

@@ -1,12 +1,11 @@
 //! The state of the link that carries changes from a primary region to its standby.
 
+use coterie_base::clock::Clock;
+use coterie_base::lock::Mutex;
+use coterie_base::seams::watch;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-use crate::clock::Clock;
-use crate::lock::Mutex;
-use crate::seams::watch;
 
 /// Age in milliseconds from which the last progress adds to the lag, and from which the link counts as down.
 const STALE_MS: u64 = 500;

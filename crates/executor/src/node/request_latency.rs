@@ -2,14 +2,15 @@
 //!
 //! Only the node that a client is connected to times its requests, so each counts once in a cluster.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::histogram::Histogram;
 use thread_local::ThreadLocal;
 
 use super::Node;
 use super::latency::{DISK_WAIT, FORWARDING_WAIT, QUORUM_WAIT};
-use crate::histogram::Histogram;
 
 /// A phase in the duration of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

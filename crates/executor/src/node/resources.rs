@@ -1,10 +1,10 @@
 //! Disk space and the memory limit of the node's container, which are sampled because reading them does I/O.
 
+use coterie_base::system::calls;
+use coterie_disk::wal::Log;
 use rustix::process::{Resource, getrlimit};
 
 use super::memory::total_system_bytes;
-use crate::system::calls;
-use crate::wal::Log;
 
 /// One sample, in bytes. What is unknown or unlimited is 0.
 #[derive(Clone, Copy, Default)]

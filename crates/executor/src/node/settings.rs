@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::lock::{Mutex, place};
 use coterie_config::acl::User;
+use coterie_config::config::logging::LogControl;
+use coterie_config::config::{Config, RewriteError};
+use coterie_engine::engine::tiering::TierSettings;
 
 use super::{Node, uses_counted};
-use crate::config::logging::LogControl;
-use crate::config::{Config, RewriteError};
-use crate::engine::tiering::TierSettings;
-use crate::lock::{Mutex, place};
 
 #[derive(Default)]
 struct State {
@@ -76,9 +76,8 @@ impl Node {
         }
         match self.replication() {
             Some(replication) => replication.configure(&config),
-            None => {
-                (self.engine.log()).set_durability(crate::config::log_durability(config.durability))
-            }
+            None => (self.engine.log())
+                .set_durability(coterie_config::config::log_durability(config.durability)),
         }
         config.redis_version.show_to_scripts();
         self.engine.log().keep_room_for_deletes(config.disk_tier);

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 
 use crate::node::clients::Client;
 

@@ -1,12 +1,12 @@
 //! Counters of the server's activity, for `INFO` and `LATENCY`.
 
 use std::mem::take;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
-pub use crate::histogram::Histogram;
 use coterie_base::allocator::defragment::Counts;
-
-use crate::lock::Mutex;
+pub use coterie_base::histogram::Histogram;
+use coterie_base::lock::Mutex;
 
 use crate::node::rates::Rates;
 use crate::node::request_latency::RequestLatency;
@@ -188,7 +188,7 @@ pub struct Statistics {
     pub query_limit_closings: AtomicU64,
     /// Number of connections closed because of `client-output-buffer-limit`.
     pub output_limit_closings: AtomicU64,
-    /// Number of denied requests, by their [`Reason`](crate::acl::log::Reason).
+    /// Number of denied requests, by their [`Reason`](coterie_config::acl::log::Reason).
     pub denied: [AtomicU64; 5],
     /// Totals of the slow log.
     pub slow_commands: SlowCommands,

@@ -1,11 +1,11 @@
 //! Publishes the events of hashes on the channels that name their fields.
 
+use coterie_base::events::{EventClasses, Subkeys};
 use coterie_protocol::DatabaseId;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 
 use crate::node::Node;
 use crate::node::cluster_view::masters::publishes_events;
-use crate::store::events::{EventClasses, Subkeys};
 
 impl Node {
     /// Sends an event to subscribers on this node and on others.

@@ -4,11 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering, remembered};
-use crate::lasting::vital_thread;
+use coterie_base::lasting::vital_thread;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering, remembered};
+
 use crate::node::Node;
 use crate::node::memory::{self, ProcessMemory};
-use crate::wal::LogOffset;
 
 /// Interval at which memory is measured.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(100);
@@ -57,7 +58,7 @@ fn spawn(
 ) -> io::Result<()> {
     let (weak, tiering) = (Arc::downgrade(node), node.engine.tiering().clone());
     let thread = vital_thread(name, move || {
-        crate::allocator::arena::join();
+        coterie_base::allocator::arena::join();
         while let Some(node) = weak.upgrade().filter(|_| !tiering.is_closed()) {
             let pause = step(&node);
             drop(node);

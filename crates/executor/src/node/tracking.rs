@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::lock::{Mutex, RwLock, place};
+use coterie_base::lock::{Mutex, RwLock, place};
+use coterie_config::config::OutputBufferLimit;
 use coterie_protocol::{Limits, ReplyWriter, RespVersion, Scanner};
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::config::OutputBufferLimit;
 use crate::node::Node;
 use crate::node::clients::{Client, Registry};
 

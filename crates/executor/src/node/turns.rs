@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coterie_base::lock::Mutex;
+use coterie_engine::engine::PlaceId;
 use tokio::sync::watch;
-
-use crate::engine::PlaceId;
-use crate::lock::Mutex;
 
 /// Number of consecutive turns that a write waits for. Each takes a round trip, and on a busy key they never end.
 const CHAIN_MAX: u8 = 8;

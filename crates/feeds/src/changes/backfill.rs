@@ -1,11 +1,11 @@
 //! Decides which node is asked for history that a leader lacks, and when to give up. No I/O.
 
 use coterie_executor::executor::forward::leaders::Host;
+use coterie_order::Position;
 use coterie_protocol::PartitionId;
 
 use super::Cursor;
 use super::message::{Gap, Targets};
-use crate::order::Position;
 
 /// A search for the changes between a cursor and some targets.
 pub(super) struct Backfill {
@@ -91,10 +91,10 @@ impl Backfill {
 
 #[cfg(test)]
 mod tests {
+    use coterie_order::Term;
     use coterie_protocol::Actor;
 
     use super::*;
-    use crate::order::Term;
 
     #[test]
     fn a_replica_that_is_behind_does_not_end_the_search() {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::EndpointError;
 use coterie_executor::executor::forward::leaders::{Carrier, Host, LeaderCall};
+use coterie_executor::node::Node;
 use tokio::time::Instant;
 
 use super::ChangesError::{self, Unavailable};
 use super::message::{Answer, Delivery, ENDPOINT, Plan, Request};
 use super::{Feed, source};
-use crate::node::Node;
 
 pub(super) static CHANGES: LeaderCall<Request, Answer> = LeaderCall {
     endpoint: ENDPOINT,
@@ -64,7 +64,7 @@ pub(super) struct SourceHandle {
 
 impl SourceHandle {
     pub fn new(node: Arc<Node>, host: Host) -> Arc<SourceHandle> {
-        let id = crate::seams::random_range(0..u64::MAX);
+        let id = coterie_base::seams::random_range(0..u64::MAX);
         Arc::new(SourceHandle { node, host, id })
     }
 

@@ -1,10 +1,10 @@
 //! How far a consumer has come in each partition.
 
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::{Item, Mark};
-use crate::order::Position;
 
 /// How far the snapshot of a partition has come. Keys are copied in the order of their database and hash, which is the same
 /// on all nodes.

@@ -6,7 +6,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::topology::BoxFuture;
 use coterie_executor::executor::forward::leaders::{Host, by_leader};
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,8 +16,6 @@ use super::backfill::Backfill;
 use super::client::{Fetched, RETRIED_FOR, SourceHandle, hosts, is_worth_retrying};
 use super::message::{Gap, Plan, Targets};
 use super::{ChangesError, Copied, Cursor, Item, Items, Scope};
-use crate::node::Node;
-use crate::topology::BoxFuture;
 
 /// Pause before the leaders are looked up again after a failure.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(20);

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::Store;
+use coterie_store::store::effect::{
+    Effect, Effects, Timing, encode_database, encode_expiry, is_expiry,
+};
 
 use super::{Copied, Cursor, Item, Mark, Scope, Section};
-use crate::order::Position;
-use crate::store::Store;
-use crate::store::effect::{Effect, Effects, Timing, encode_database, encode_expiry, is_expiry};
 
 /// A `SWAPDB` would bring in keys that the consumer has not got.
 pub(super) struct Swapped;

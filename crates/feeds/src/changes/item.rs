@@ -13,10 +13,10 @@
 //! | 6 | `Merged` | mark |
 
 use bytes::Bytes;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::{ChangesError, Copied, Mark};
-use crate::order::Position;
 
 const SECTION: u8 = 1;
 const FURTHER_SECTION: u8 = 2;

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::{LogOffset, Record, TailReader};
+use coterie_engine::engine::changes::ends_history;
+use coterie_engine::engine::history::history_start;
+use coterie_engine::engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
 use coterie_protocol::{DatabaseId, PartitionId, Stamp, Version};
+use coterie_store::store::cold::PinnedQueue;
+use coterie_store::store::effect::{Effect, Stamped, encode_database, encode_expiry, is_expiry};
+use coterie_store::store::{Entry, Half, Kind, PartitionGuard};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Scope;
-use crate::engine::changes::ends_history;
-use crate::engine::history::history_start;
-use crate::engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
-use crate::store::cold::PinnedQueue;
-use crate::store::effect::{Effect, Stamped, encode_database, encode_expiry, is_expiry};
-use crate::store::{Entry, Half, Kind, PartitionGuard};
-use crate::wal::{LogOffset, Record, TailReader};
 
 /// One call reads about this many bytes of the log, and of values.
 const SLICE_BYTES: usize = 128 << 10;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
+use coterie_order::Position;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{ChangesError, Cursor, Progress, Scope};
-use crate::order::Position;
 
 pub(super) const ENDPOINT: Endpoint<Request, Answer> = Endpoint {
     is_periodic: true,

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use coterie_executor::node::Node;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::store::{AccessClock, Checksum, Store};
 
 use super::{Batch, Cursor, Item, Scope, Start, start};
-use crate::node::Node;
-use crate::order::Position;
-use crate::store::effect::{Effect, Effects};
-use crate::store::{AccessClock, Checksum, Store};
 
 pub struct Mirror {
     store: Store,

@@ -22,9 +22,7 @@ mod subscription;
 mod token;
 pub mod watch;
 
-use tokio::runtime::Handle;
-
-use crate::node::Node;
+use coterie_executor::node::Node;
 pub use cursor::Copied;
 pub use cursor::{Cursor, Progress};
 pub use error::ChangesError;
@@ -36,6 +34,7 @@ pub use source::register;
 pub use start::Start;
 pub use subscription::Subscription;
 pub(crate) use token::Token;
+use tokio::runtime::Handle;
 
 /// The state that a node's subscriptions and sources share.
 #[derive(Default)]

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::Store;
 use serde::{Deserialize, Serialize};
 
 use super::{Copied, Cursor};
-use crate::store::Store;
 
 /// A choice of keys by name.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]

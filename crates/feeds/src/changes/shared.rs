@@ -6,18 +6,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
+use coterie_base::seams::watch;
+use coterie_executor::node::Node;
+use coterie_order::Position;
 use coterie_protocol::{PartitionId, Version};
+use coterie_store::store::Store;
+use coterie_store::store::effect::{Effect, Effects};
 use tokio::time::{Instant, sleep};
 
 use super::fetcher::{Fetcher, Update};
 use super::filter::Filter;
 use super::{Item, Items, Keys, Scope, Start};
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::order::Position;
-use crate::seams::watch;
-use crate::store::Store;
-use crate::store::effect::{Effect, Effects};
 
 /// The shared reader fetches all changes of the cluster, which pays from this many subscriptions on.
 const SUBSCRIPTIONS_MIN: usize = 4;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use tokio::time::{Instant, sleep};
 
@@ -10,7 +11,6 @@ use super::client::{CHANGES, ask, hosts, is_worth_retrying};
 use super::fetcher::{PATIENCE, RETRY_AFTER};
 use super::message::Request;
 use super::{ChangesError, Cursor, Token, history_id};
-use crate::node::Node;
 
 /// The start of a subscription.
 pub enum Start {

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_replication::replication::consumers::CaughtUp;
+
 use super::fetcher::{Fetcher, Update};
 use super::shared::{HEARTBEAT, Member};
 use super::{Batch, ChangesError, Cursor, Feed, Scope, Start, start};
-use crate::node::Node;
-use crate::replication::consumers::CaughtUp;
 
 /// The committed changes of a scope, in order.
 pub struct Subscription {

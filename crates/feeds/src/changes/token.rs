@@ -7,12 +7,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{ChangesError, Copied, Cursor, Mark, Progress};
-use crate::order::Position;
 
 const FORMAT: u8 = 1;
 /// No token is longer, even with 16,384 partitions.

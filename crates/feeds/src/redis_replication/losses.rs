@@ -1,7 +1,8 @@
 //! Names the module data and other state of a snapshot that a migration leaves behind.
 
+use coterie_store::rdb::file::{Item, NO_EVICT};
+
 use super::definitions::DICTIONARIES;
-use crate::rdb::file::{Item, NO_EVICT};
 
 const OLD_RULES: &str = "TSDB-TYPE rules";
 /// The first encoding in which the destination of a compaction rule names its source. A rule needs that, also in Redis.

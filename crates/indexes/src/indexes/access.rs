@@ -1,15 +1,14 @@
 //! Checks that a user may use an index: one selector has to allow the command, and all keys with the index's prefixes.
 
+use coterie_config::acl::log::Context;
+use coterie_config::acl::{Access, Denied, Selector};
+use coterie_executor::executor::admission::access::Checked;
+use coterie_executor::executor::admission::permissions::note;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{CommandError, CommandResult, Control, table};
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 use coterie_search::Definition;
-
-use crate::acl::log::Context;
-use crate::acl::{Access, Denied, Selector};
-use crate::executor::admission::access::Checked;
-use crate::executor::admission::permissions::note;
-use crate::executor::session::{Origin, Session};
-use crate::executor::{CommandError, CommandResult, Control, table};
-use crate::node::Node;
 
 pub const READ: Access = Access {
     reads: true,

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Weak};
 
+use coterie_base::lock::{Mutex, place};
 use tokio::sync::Notify;
 
 use super::live::LiveIndex;
-use crate::lock::{Mutex, place};
 
 #[derive(Default)]
 pub struct Agenda {

@@ -10,17 +10,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use coterie_base::aside::aside;
+use coterie_base::seams::batch_limit;
+use coterie_disk::wal::LogOffset;
+use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointWriter};
+use coterie_executor::node::{Node, Phase};
 use coterie_protocol::{PartitionId, Version};
 use coterie_search::{Definition, Index, Loader, Saved, Saver};
 
 use super::Search;
 use super::drain::has_memory_for;
 use super::live::LiveIndex;
-use crate::aside::aside;
-use crate::node::{Node, Phase};
-use crate::seams::batch_limit;
-use crate::wal::LogOffset;
-use crate::wal::checkpoint::{Checkpoint, CheckpointWriter};
 
 /// It has a directory for each index, named by its id.
 const DIRECTORY: &str = "index-checkpoints";

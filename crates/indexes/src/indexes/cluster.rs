@@ -3,10 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::seams::plant;
 use coterie_base::working_memory::Reservation;
+use coterie_executor::executor::forward::scatter::everywhere_within;
+use coterie_executor::executor::forward::whole_partitions::WholePartitions;
+use coterie_executor::executor::reply::Reply;
+use coterie_executor::executor::routing::router::MOVING;
+use coterie_executor::executor::routing::whole_replica::WholeReplica;
+use coterie_executor::executor::session::Origin;
+use coterie_executor::executor::{
+    CommandError, Control, Deferred, Walked, consensus, distributed, reply_limit,
+};
+use coterie_executor::node::Node;
+use coterie_order::Term;
 use coterie_protocol::frame::{self, next_token};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, PartitionId, RespVersion};
+use coterie_replication::replication::ordered::{Leader, Ticket};
 use tokio::time::Instant;
 
 use super::live::LiveIndex;
@@ -14,20 +28,6 @@ use super::local::{CHANGED, Found, Task};
 use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Answers, Question, settings};
 use super::{Search, labels, refusal, reservation};
-use crate::aside::aside;
-use crate::executor::forward::scatter::everywhere_within;
-use crate::executor::forward::whole_partitions::WholePartitions;
-use crate::executor::reply::Reply;
-use crate::executor::routing::router::MOVING;
-use crate::executor::routing::whole_replica::WholeReplica;
-use crate::executor::session::Origin;
-use crate::executor::{
-    CommandError, Control, Deferred, Walked, consensus, distributed, reply_limit,
-};
-use crate::node::Node;
-use crate::order::Term;
-use crate::replication::ordered::{Leader, Ticket};
-use crate::seams::plant;
 
 /// The internal command for a node's share: the id of the index, the milliseconds left or 0, and the question's words.
 pub const SHARE: &str = "coterie.search";

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::seams::plant;
+use coterie_disk::wal::LogOffset;
+use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Content, Definition, Extract, Index, Source, Stamp};
+use coterie_store::store::cold::{Pinned, PinnedQueue, UnreadableKey};
+use coterie_store::store::{Entry, Partition, Store};
 
 use super::document::{Key, has_type, index_extract, stamp, with_content};
 use super::expiries::{FieldExpiries, Validity};
 use super::items::{ItemTable, Items};
-use crate::order::Term;
-use crate::seams::plant;
-use crate::store::cold::{Pinned, PinnedQueue, UnreadableKey};
-use crate::store::{Entry, Partition, Store};
-use crate::wal::LogOffset;
 
 /// Size of the documents that are indexed in about a millisecond.
 const BRIEF_BYTES: usize = 32 << 10;

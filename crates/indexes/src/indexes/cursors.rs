@@ -3,7 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use coterie_base::aside::aside;
+use coterie_base::lock::Mutex;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_executor::executor::session::Origin;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, reply_limit};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Request, RespVersion};
 use coterie_search::{CursorOptions, Query, Results};
@@ -14,11 +19,6 @@ use super::live::LiveIndex;
 use super::pages::{Page, Unread};
 use super::question::Answers;
 use super::{Search, build_reply, find, refusal, reservation};
-use crate::aside::aside;
-use crate::executor::session::Origin;
-use crate::executor::{CommandError, CommandResult, Control, Deferred, reply_limit};
-use crate::lock::Mutex;
-use crate::node::Node;
 
 pub(super) const CURSORS_MAX: usize = 128;
 /// How long a cursor is kept without a read, in milliseconds. `MAXIDLE` can only shorten that.

@@ -1,12 +1,12 @@
 //! Shows the value of a key to an index, as it is at a time.
 
+use coterie_executor::executor::{CommandError, cold};
 use coterie_protocol::PartitionId;
 use coterie_search::{Content, Extract, HashFields, Index, Source, Stamp};
+use coterie_store::store::cold::{ColdError, UnreadableKey};
+use coterie_store::store::{Entry, HashView, Kind, ValueType};
 
 use super::labels::Tags;
-use crate::executor::{CommandError, cold};
-use crate::store::cold::{ColdError, UnreadableKey};
-use crate::store::{Entry, HashView, Kind, ValueType};
 
 pub type Key = Box<[u8]>;
 

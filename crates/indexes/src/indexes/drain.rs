@@ -6,8 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use coterie_base::seams::{Limit, plant};
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use coterie_search::Source;
+use coterie_store::store::marks::{Mark, Marks, Part};
+use coterie_store::store::{Partition, PartitionGuard, Store};
 use hashbrown::HashSet;
 
 use super::contents::{Batch, Document, logged};
@@ -16,10 +20,6 @@ use super::items::Items;
 use super::live::LiveIndex;
 use super::pace::{Interrupt, Pace};
 use super::{Search, scan};
-use crate::node::Node;
-use crate::seams::{Limit, plant};
-use crate::store::marks::{Mark, Marks, Part};
-use crate::store::{Partition, PartitionGuard, Store};
 
 /// Number of keys that are copied or scanned under one lock, and that a thread with other clients copies.
 pub const BATCH_KEYS: Limit = Limit::new(256).in_unit_tests(2);
@@ -317,10 +317,12 @@ impl LiveIndex {
         if has_memory_for(node, 0) {
             return Ok(());
         }
-        Err(Interrupt::Failed(crate::executor::CommandError::quoting(
-            "OOM The index ",
-            self.definition.name(),
-            " does not fit in 'maxmemory'. Raise that, delete keys, or drop the index",
-        )))
+        Err(Interrupt::Failed(
+            coterie_executor::executor::CommandError::quoting(
+                "OOM The index ",
+                self.definition.name(),
+                " does not fit in 'maxmemory'. Raise that, delete keys, or drop the index",
+            ),
+        ))
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use coterie_store::store::Entry;
+
 use super::document::Key;
-use crate::store::Entry;
 
 /// The expiry times of fields between which a copy of a hash is right.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]

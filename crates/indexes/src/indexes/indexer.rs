@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::seams::{has_threads, preempt};
+use coterie_executor::node::Node;
 use tokio::time::{Instant, timeout_at};
 
 use super::drain::Drained;
 use super::live::{LiveIndex, SizeRequest};
 use super::pace::{Interrupt, MOMENT, Pace};
 use super::{Search, scan};
-use crate::aside::aside;
-use crate::node::Node;
-use crate::seams::{has_threads, preempt};
 
 /// Time in which writes gather before they are indexed, and after which a blocked indexer tries again.
 const PAUSE: Duration = Duration::from_millis(5);

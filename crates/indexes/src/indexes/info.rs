@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control, reply_limit};
+use coterie_executor::node::Node;
 use coterie_protocol::RespVersion;
 use coterie_search::Status;
 
@@ -10,8 +12,6 @@ use super::access::{Permissions, READ};
 use super::live::LiveIndex;
 use super::pace::Pace;
 use super::question::Count;
-use crate::executor::{CommandError, CommandResult, Control, reply_limit};
-use crate::node::Node;
 
 /// Returns the reply to `FT.INFO`. The count is that of the whole cluster, and all other figures are this node's.
 pub fn reply(

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use coterie_search::{Content, Index, Stamp};
+use coterie_store::store::HashView;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, percent_encode};
 
 use super::document::{Key, index_extract};
-use crate::store::HashView;
 
 /// The bytes that a segment of a URL's path can't have as they are, besides those outside of ASCII.
 const ESCAPED: &AsciiSet = &CONTROLS

@@ -1,13 +1,13 @@
 //! `FT.ADD`, `FT.GET`, `FT.MGET` and `FT.DEL`, which date from when indexes stored their documents. They are commands on keys.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_search::{Addition, Content, Definition, IfPresent, Source};
+use coterie_store::store::Kind;
+use coterie_store::store::effect::Effect;
 
 use super::document::{has_type, with_content};
 use super::{find, refusal};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Kind;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// `FT.ADD index key score [option …] FIELDS field value …`
 pub fn add(call: &mut Call<'_, '_>) -> CommandResult {

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::{CommandError, CommandResult, Control, catalog};
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::{SearchMetadata, Words};
 use coterie_protocol::OwnedRequest;
 use coterie_search::Synonyms;
 
 use super::access::{Permissions, READ};
 use super::manage::{Draft, IfDone, Outcome, change, change_skipping};
 use super::{find, skipped};
-use crate::executor::admission::region::check_primary;
-use crate::executor::{CommandError, CommandResult, Control, catalog};
-use crate::node::Node;
-use crate::node::indexes::{SearchMetadata, Words};
 
 /// `FT.SYNUPDATE index group [SKIPINITIALSCAN] word …`
 pub fn add_synonyms(call: &mut Control<'_, '_>) -> Outcome {

@@ -10,20 +10,20 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
+use coterie_base::lock::{Mutex, ReadGuard, RwLock, WriteGuard, place};
+use coterie_executor::executor::CommandError;
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::IndexName;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Definition, Index, Source};
+use coterie_store::store::Partition;
+use coterie_store::store::marks::Subscription;
 
 use super::agenda::{Agenda, Work};
 use super::contents::{Batch, Contents};
 use super::cursors::Cursors;
 use super::pace::{Interrupt, MOMENT, Pace};
 use super::usage::Usage;
-use crate::executor::CommandError;
-use crate::lock::{Mutex, ReadGuard, RwLock, WriteGuard, place};
-use crate::node::Node;
-use crate::node::indexes::IndexName;
-use crate::store::Partition;
-use crate::store::marks::Subscription;
 
 const BROKEN: CommandError = CommandError::line(
     "ERR The index is incomplete after an internal error. Create it again, or restart this node",

@@ -3,9 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use coterie_base::seams::plant;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use coterie_search::{Content, Hit, Matches, Partial, Query, Rows, Scope, Source};
+use coterie_store::store::cold::PinnedQueue;
+use coterie_store::store::module::Value;
+use coterie_store::store::{Entry, Partition, Store};
 
 use super::contents::{Contents, Seen, logged};
 use super::document::{Key, has_type, live_field, unreadable, with_content};
@@ -13,11 +18,6 @@ use super::items;
 use super::live::LiveIndex;
 use super::local::{Data, Task};
 use super::pace::{Interrupt, Pace};
-use crate::node::Node;
-use crate::seams::plant;
-use crate::store::cold::PinnedQueue;
-use crate::store::module::Value;
-use crate::store::{Entry, Partition, Store};
 
 /// Number of cold values that are read together.
 const COLD_KEYS: usize = 64;

@@ -4,9 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::lock::ReadGuard;
+use coterie_base::seams::{plant, preempt};
 use coterie_base::working_memory::Consumer;
+use coterie_executor::executor::CommandError;
+use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Index, Matches, Query, Scope};
+use coterie_store::store::marks::Part;
+use coterie_store::store::region::Access;
+use coterie_store::store::{PartitionGuard, Store};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -19,14 +27,6 @@ use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Count, Question};
 use super::snapshot::Snapshot;
 use super::{Search, THREADS_MAX, reservation};
-use crate::aside::aside;
-use crate::executor::CommandError;
-use crate::lock::ReadGuard;
-use crate::node::Node;
-use crate::seams::{plant, preempt};
-use crate::store::marks::Part;
-use crate::store::region::Access;
-use crate::store::{PartitionGuard, Store};
 
 /// Number of runs of a query whose documents keep changing. The last one omits those (Q4).
 const RUNS: usize = 3;

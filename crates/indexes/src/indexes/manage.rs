@@ -2,6 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_config::acl::Access;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{
+    CommandError, CommandResult, Control, Deferred, Pipeline, catalog, execute,
+};
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::{IndexName, SearchMetadata, StoredIndex};
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use coterie_search::{Definition, InfoValue, Source};
 
@@ -10,12 +18,6 @@ use super::live::LiveIndex;
 use super::query::{find_latest, prepare};
 use super::question::Answers;
 use super::{find, items, no_such_index, parse_stored, refusal, skipped};
-use crate::acl::Access;
-use crate::executor::admission::region::check_primary;
-use crate::executor::session::{Origin, Session};
-use crate::executor::{CommandError, CommandResult, Control, Deferred, Pipeline, catalog, execute};
-use crate::node::Node;
-use crate::node::indexes::{IndexName, SearchMetadata, StoredIndex};
 
 pub(super) type Outcome = Result<Option<Deferred>, CommandError>;
 

@@ -42,18 +42,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use arc_swap::ArcSwap;
+use coterie_base::lock::{Mutex, place};
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
+use coterie_executor::executor::{CommandError, reply_limit};
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::{Catalog, IndexName, Indexer, Lexicon, StoredIndex};
+use coterie_executor::node::reply_memory::ReplyMemory;
 use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion};
 use coterie_search::{Definition, Index, Synonyms};
 use hashbrown::HashSet;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::executor::{CommandError, reply_limit};
-use crate::lock::{Mutex, place};
-use crate::node::Node;
-use crate::node::indexes::{Catalog, IndexName, Indexer, Lexicon, StoredIndex};
-use crate::node::reply_memory::ReplyMemory;
 use agenda::Agenda;
 use live::{LiveIndex, SizeRequest};
 use pace::{Interrupt, Pace};

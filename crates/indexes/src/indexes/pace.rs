@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use coterie_base::working_memory::PoolExhausted;
+use coterie_executor::executor::CommandError;
 use coterie_protocol::PartitionId;
+use coterie_store::store::{PartitionGuard, Store};
 use tokio::time::Instant;
-
-use crate::executor::CommandError;
-use crate::store::{PartitionGuard, Store};
 
 /// How long work may hold up the other clients of its thread, and the writers of the partitions that it has locked.
 pub const MOMENT: Duration = Duration::from_millis(2);

@@ -6,6 +6,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use coterie_config::config::OnTimeout;
+use coterie_executor::executor::session::Origin;
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
 use coterie_search::{Command, Definition, Query, Results, Settings};
@@ -16,10 +20,6 @@ use super::live::LiveIndex;
 use super::query::{ask_under_locks, deadline_of, prepare};
 use super::question::{Answers, MALFORMED, Question, settings};
 use super::refusal;
-use crate::config::OnTimeout;
-use crate::executor::session::Origin;
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::Node;
 
 /// The question for the keys that an aggregation matches. Its arguments follow.
 pub const MATCHING: &[u8] = b"matching";

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::node::Node;
+
 use super::drain::fits_in_maxmemory;
 use super::live::LiveIndex;
 use super::local::Task;
 use super::question::Question;
-use crate::node::Node;
 
 /// Number of documents up to which queries wait for an added text field, instead of missing its words for a moment.
 const AWAITED_DOCUMENTS: usize = 10_000;

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::reply::Reply;
+use coterie_executor::executor::{CommandError, Control, Deferred, reply_limit};
+use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, Request, RespVersion};
 use coterie_search::{Command, Definition, Index, Profiling, Query, Scope, Settings};
 use tokio::time::Instant;
@@ -11,9 +14,6 @@ use super::pace::{Interrupt, Pace};
 use super::query::{Asker, name_of};
 use super::question::{Answer, MALFORMED, Question};
 use super::{build_reply, refusal, reservation};
-use crate::executor::reply::Reply;
-use crate::executor::{CommandError, Control, Deferred, reply_limit};
-use crate::node::Node;
 
 /// The name of the question. Its words go on with the client's protocol, `limited` or `whole`, and those of a query.
 pub const QUESTION: &[u8] = b"profile";

@@ -4,7 +4,17 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use coterie_base::aside::aside;
+use coterie_config::config::{Config, OnTimeout};
+use coterie_executor::executor::routing::router::SPREAD;
+use coterie_executor::executor::routing::whole_replica::WholeReplica;
+use coterie_executor::executor::session::Origin;
+use coterie_executor::executor::{
+    CommandError, CommandResult, Control, Deferred, consensus, reply_limit,
+};
+use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, RespVersion};
+use coterie_replication::replication::ordered::Ticket;
 use coterie_search::{Command, Query, SpellCheck};
 use tokio::time::Instant;
 
@@ -15,14 +25,6 @@ use super::local::{CHANGED, Data, Task};
 use super::pace::Pace;
 use super::question::{Answers, GLOBAL_SCORES, PUSHDOWN, Question, settings};
 use super::{Search, build_reply, cursors, find, info, pages, refusal};
-use crate::aside::aside;
-use crate::config::{Config, OnTimeout};
-use crate::executor::routing::router::SPREAD;
-use crate::executor::routing::whole_replica::WholeReplica;
-use crate::executor::session::Origin;
-use crate::executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
-use crate::node::Node;
-use crate::replication::ordered::Ticket;
 
 type Outcome = Result<Deferred, CommandError>;
 

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, MemoryPool, PoolExhausted, Reservation};
+use coterie_executor::executor::CommandError;
+use coterie_executor::node::Node;
 use coterie_protocol::Request;
 use coterie_search::{Command, Definition, Partial, Query, Settings, SpellCheck};
 use serde::de::DeserializeOwned;
@@ -11,8 +13,6 @@ use super::labels::{self, Keyed, SeriesQuestion};
 use super::live::LiveIndex;
 use super::profile::{self, ProfileQuestion};
 use super::{Search, pages, refusal};
-use crate::executor::CommandError;
-use crate::node::Node;
 
 pub enum Question {
     /// `FT.SEARCH`, `FT.AGGREGATE` or `FT.HYBRID`.

@@ -6,7 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::seams::Limit;
+use coterie_executor::node::Node;
 use coterie_search::Source;
+use coterie_store::store::Partition;
+use coterie_store::store::marks::Part;
 use hashbrown::HashMap;
 use tokio::time::Instant;
 
@@ -16,10 +20,6 @@ use super::document::{Key, has_type};
 use super::drain::{BATCH_BYTES, BATCH_KEYS, now_ms};
 use super::live::LiveIndex;
 use super::pace::{Interrupt, MOMENT, Pace};
-use crate::node::Node;
-use crate::seams::Limit;
-use crate::store::Partition;
-use crate::store::marks::Part;
 
 /// The most indexes that share a slice. That bounds the time for which it holds its partition.
 const SHARED_BY_MAX: usize = 256;

@@ -1,10 +1,9 @@
 //! `FT.CONFIG`: the settings of search under their former names.
 
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, execute_one};
 use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::{OwnedRequest, RespVersion};
-
-use crate::executor::session::Session;
-use crate::executor::{CommandError, CommandResult, Control, Deferred, execute_one};
 
 const NAMES: &[(&str, &str)] = &[
     ("DEFAULT_DIALECT", "search-default-dialect"),

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{CommandError, execute_one};
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
 use coterie_search::Definition;
-
-use crate::executor::session::{Origin, Session};
-use crate::executor::{CommandError, execute_one};
-use crate::node::Node;
 
 pub fn is_option(word: &[u8]) -> bool {
     word.eq_ignore_ascii_case(b"SKIPINITIALSCAN")

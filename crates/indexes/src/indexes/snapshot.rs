@@ -7,7 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::lock::ReadGuard;
 use coterie_base::working_memory::Reservation;
+use coterie_executor::node::Node;
 use coterie_search::Index;
 use tokio::time::Instant;
 
@@ -15,8 +17,6 @@ use super::contents::Contents;
 use super::live::LiveIndex;
 use super::pace::{Interrupt, MOMENT, Pace};
 use super::reservation;
-use crate::lock::ReadGuard;
-use crate::node::Node;
 
 /// The nanoseconds that a clone of an index takes for each document.
 const CLONE_NS: u64 = 3;

@@ -1,5 +1,7 @@
 //! Loads the documents of a query with many hits while it matches, so that it never lists them all.
 
+use coterie_base::seams::Limit;
+use coterie_executor::node::Node;
 use coterie_search::{Error, Matches, Scope, Source};
 
 use super::load::{Loader, Matched, State};
@@ -7,8 +9,6 @@ use super::local::{Data, Examined, Found, Task};
 use super::pace::{Interrupt, Pace};
 use super::question::{Answer, Question};
 use super::snapshot::Snapshot;
-use crate::node::Node;
-use crate::seams::Limit;
 
 /// The hits that are listed at a time. A query with no more than that ends its snapshot before it loads.
 const CHUNK_HITS: Limit = Limit::new(1024).in_unit_tests(2);

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::forward::on_other_nodes;
 use coterie_executor::executor::reply::decode;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::time::Instant;
 
 use super::live::LiveIndex;
 use super::{Search, manage};
-use crate::executor::admission::region::check_primary;
-use crate::executor::forward::on_other_nodes;
-use crate::executor::session::{Origin, Session};
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::Node;
 
 /// The internal command that returns a node's [`counters`].
 pub const ACTIVITY: &str = "coterie.search.activity";

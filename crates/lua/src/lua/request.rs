@@ -1,11 +1,11 @@
 //! Builds requests from the arguments of `redis.call` and similar functions.
 
+use coterie_base::redis_version::RedisVersion;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::{DoubleFormat, format_double};
 use mlua::{Lua, MultiValue, Value};
 
 use super::watch::Budget;
-use crate::redis_version::RedisVersion;
 
 /// Error for arguments that are neither strings nor numbers.
 pub(super) const NOT_TEXTS: &str =

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Instant;
 
+use coterie_base::redis_version::RedisVersion;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
 
 use super::door::{self, CLOSED, Door};
@@ -12,7 +13,6 @@ use super::launcher::Launcher;
 use super::random::Random;
 use super::watch::Watch;
 use super::{garbage, guards, heap, libraries};
-use crate::redis_version::RedisVersion;
 
 /// Number of instructions between two checks of the time. It is low since a single instruction may copy or
 /// compare all memory.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use coterie_base::lock::Mutex;
 use hashbrown::HashMap;
 
-use crate::lock::Mutex;
 use crate::lua::Digest;
 
 /// Maximum number of scripts cached by `EVAL`, of which the least recently used are evicted. Scripts that were

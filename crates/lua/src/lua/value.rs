@@ -1,6 +1,7 @@
 //! Converts results of scripts to replies
 //! (<https://redis.io/docs/latest/develop/interact/programmability/lua-api/>).
 
+use coterie_base::redis_version::RedisVersion;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use mlua::{LuaString, Table, Value};
 use smallvec::SmallVec;
@@ -9,7 +10,6 @@ use super::error::is_marked;
 use super::launcher::Returned;
 use super::stack::descend;
 use super::watch::Budget;
-use crate::redis_version::RedisVersion;
 
 /// Maximum depth of nested tables; deeper ones are replaced by an error.
 const DEPTH_MAX: usize = 1_000;

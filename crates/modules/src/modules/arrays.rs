@@ -1,13 +1,13 @@
 //! Command table of sparse arrays.
 
 use coterie_arrays::{ArrayType, commands};
-use coterie_types::DataType;
-
-use super::host::run;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
     integer, one_of, string, word,
 };
+use coterie_types::DataType;
+
+use super::host::run;
 
 pub static TYPES: &[&dyn DataType] = &[&ArrayType];
 

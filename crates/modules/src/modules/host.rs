@@ -2,20 +2,20 @@
 
 use std::cell::RefCell;
 
+use coterie_engine::engine::Transaction;
+use coterie_engine::engine::links::{Links, Needed};
+use coterie_executor::executor::admission::resources::check_allocation;
+use coterie_executor::executor::cold::shelves::{INCOMPLETE, Loader};
+use coterie_executor::executor::interruption::{Progress, refusal};
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Haste, table};
+use coterie_executor::node::Node;
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
 use coterie_types::chunks::Chunk;
 use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Resources, Writes};
 
 use super::writes;
-use crate::engine::Transaction;
-use crate::engine::links::{Links, Needed};
-use crate::executor::admission::resources::check_allocation;
-use crate::executor::cold::shelves::{INCOMPLETE, Loader};
-use crate::executor::interruption::{Progress, refusal};
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult, Haste, table};
-use crate::node::Node;
 
 thread_local! {
     static WRITES: RefCell<Writes> = RefCell::default();
@@ -153,7 +153,7 @@ impl Host for Server<'_, '_> {
     }
 
     fn random(&self) -> u64 {
-        crate::seams::random_range(0..u64::MAX)
+        coterie_base::seams::random_range(0..u64::MAX)
     }
 
     fn setting(&self, name: &str) -> Option<String> {

@@ -1,13 +1,13 @@
 //! Command table of vector sets.
 
+use coterie_executor::executor::spec::{
+    Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, double, integer,
+    one_of, string, word,
+};
 use coterie_types::DataType;
 use coterie_vector_sets::{VectorSetType, commands};
 
 use super::host::run;
-use crate::executor::spec::{
-    Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, double, integer,
-    one_of, string, word,
-};
 
 pub static TYPES: &[&dyn DataType] = &[&VectorSetType];
 

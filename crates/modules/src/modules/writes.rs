@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::Entry;
+use coterie_store::store::effect::Effect;
 use coterie_types::Change;
 pub use coterie_types::command::Write;
 use coterie_types::command::Writes;
 use smallvec::SmallVec;
-
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Entry;
-use crate::store::effect::Effect;
 
 /// Makes the changes, and then publishes the events.
 pub(super) fn make(call: &mut Call<'_, '_>, writes: &Writes) -> CommandResult {

@@ -1,10 +1,10 @@
 //! Moves work that takes long off the thread of the links, which has to answer pings.
 
+use coterie_base::aside::aside;
+use coterie_engine::engine::Engine;
 use coterie_protocol::PartitionId;
 
 use super::Replication;
-use crate::aside::aside;
-use crate::engine::Engine;
 
 impl Replication {
     /// Does work that locks a partition, on another thread if a long command holds that.

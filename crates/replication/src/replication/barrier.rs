@@ -4,13 +4,12 @@
 //! followed that log, so "W of these nodes have it" is a comparison, and because marks only grow, one condition
 //! covers all the writes of a pipeline to the same replicas.
 
-use smallvec::SmallVec;
-
+use coterie_disk::wal::{Log, LogOffset};
 use coterie_protocol::PartitionId;
+use smallvec::SmallVec;
 
 use super::ordered::Partitions;
 use super::peers::{NodeSet, Peers};
-use crate::wal::{Log, LogOffset};
 
 /// This many of these nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

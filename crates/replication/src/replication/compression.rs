@@ -1,10 +1,10 @@
 //! Compresses messages that copy data between nodes. A compressed message is [`MARK`] and a Zstandard frame.
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_disk::tier::compression;
 
 use super::wire::Malformed;
-use crate::aside::aside;
-use crate::tier::compression;
 
 /// No other message begins with it: it is neither an epoch nor a variant in postcard's encoding.
 const MARK: [u8; 8] = [0xfe; 8];

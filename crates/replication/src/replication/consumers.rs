@@ -4,11 +4,11 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_cluster::topology::{MemberState, Placement, Step, Topology};
 use tokio::time::{Instant, sleep};
 
 use super::Replication;
-use crate::lock::{Mutex, place};
-use crate::topology::{MemberState, Placement, Step, Topology};
 
 /// A drain goes on after this time. A consumer that is still behind may then get a reset.
 const WAIT_MAX: Duration = Duration::from_secs(30);

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use coterie_disk::wal::LogOffset;
 use tokio::time::Instant;
 
 use super::peers::{NodeSet, OWN};
 use super::{Barrier, Quorum, Replication};
-use crate::wal::LogOffset;
 
 /// Interval at which a wait looks up the replicas again, since partitions may move meanwhile.
 const ROUTES_CHECK: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_base::seams::watch;
 use coterie_protocol::Epoch;
 

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use coterie_disk::wal::LogOffset;
 use tokio::sync::Notify;
 
 use super::ordered::early_replies::ReplyQueue;
 use super::ordered::precopy::Sent;
-use crate::wal::LogOffset;
 
 /// How far a peer has followed changes that have one order, in this node's log.
 #[derive(Default)]

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
+use coterie_base::clock::now_ns;
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::sending_time;
 use coterie_protocol::NodeId;
 use tokio::time::Instant;
 
 use super::ordered::wire::Renewal;
 use super::{Peer, Replication};
-use crate::clock::now_ns;
-use crate::lock::Mutex;
-use crate::transport::sending_time;
 
 /// Size from which copying a value is a noticeable part of the silence that is allowed anyway.
 const LARGE_BYTES: usize = 4 << 20;

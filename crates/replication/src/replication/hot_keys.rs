@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_cluster::transport::{CallId, Inbound, Service};
+use coterie_engine::engine::tiering::HotKeys;
 use coterie_protocol::DatabaseId;
 
 use super::Replication;
 use super::wire::{Reader, put_bytes};
-use crate::aside::aside;
-use crate::engine::tiering::HotKeys;
-use crate::transport::{CallId, Inbound, Service};
 
 /// First byte of a message. No `Ask` begins with it.
 pub(super) const HOT_KEYS: u8 = 0x64;
@@ -21,7 +21,7 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 pub async fn run(replication: Arc<Replication>) {
     replication.joined().await;
     let (tiering, mut sampler) = (replication.engine.tiering(), HotKeys::default());
-    let mut ticks = crate::clock::ticks(SAMPLE_EVERY);
+    let mut ticks = coterie_base::clock::ticks(SAMPLE_EVERY);
     loop {
         ticks.tick().await;
         if !tiering.is_on()

@@ -7,8 +7,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use coterie_base::lock::{Mutex, place};
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_cluster::transport::{CallId, Inbound, Service};
+use coterie_disk::wal::{LogOffset, NoRoom};
+use coterie_engine::engine::preloading::Missing;
 use coterie_protocol::{Actor, NodeId};
+use coterie_store::store::Half;
+use coterie_store::store::effect::Effect;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,12 +22,6 @@ use super::Replication;
 use super::barrier::Local;
 use super::grace::LATE_TOLD_EVERY;
 use super::wire::{Malformed, Reader};
-use crate::engine::preloading::Missing;
-use crate::lock::{Mutex, place};
-use crate::store::Half;
-use crate::store::effect::Effect;
-use crate::transport::{CallId, Inbound, Service};
-use crate::wal::{LogOffset, NoRoom};
 
 /// Batches of a peer that wait to be taken in. Its window bounds their bytes; this, their number.
 pub(super) const QUEUED_BATCHES_MAX: usize = 4096;

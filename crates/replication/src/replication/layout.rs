@@ -1,9 +1,9 @@
 //! What replication knows about a change of the layout: how far it has come.
 
+use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
 
 use super::Replication;
-use crate::order::Term;
 
 impl Replication {
     /// Returns whether the leaders have formed the group that the topology asks for, or dissolved one that it does not.

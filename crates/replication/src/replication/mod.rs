@@ -59,10 +59,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::lock::{Mutex, place};
-use crate::seams::watch;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use coterie_base::lock::{Mutex, place};
+use coterie_base::seams::watch;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
@@ -80,14 +80,15 @@ pub use routes::{Route, Routes};
 pub use tasks::Task;
 pub use waiters::{TimedOut, Waiters};
 
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::engine::Engine;
-use crate::lasting::lasting;
-use crate::store::Half;
-use crate::topology::{Policy, Topology};
-use crate::transport::{CallId, Inbound, Service, Transport};
-use crate::wal::Durability;
+use coterie_base::clock::Clock;
+use coterie_base::lasting::lasting;
+use coterie_cluster::topology::{Policy, Topology};
+use coterie_cluster::transport::{CallId, Inbound, Service, Transport};
+use coterie_config::config::Config;
+use coterie_disk::wal::Durability;
+use coterie_engine::engine::Engine;
+use coterie_store::store::Half;
+
 use intake::Message;
 use merging::Merging;
 
@@ -286,7 +287,7 @@ impl Replication {
         (self.max_drift_ms).store(config.max_drift_ms.into(), Ordering::Relaxed);
         let interval_ms = u64::from(config.anti_entropy_interval) * 1000;
         self.round_interval_ms.store(interval_ms, Ordering::Relaxed);
-        let durability = crate::config::log_durability(config.durability);
+        let durability = coterie_config::config::log_durability(config.durability);
         self.durability.store(durability as u8, Ordering::Release);
         self.adjust_log();
         let failure_timeout = Duration::from_millis(config.failure_timeout_ms.into());

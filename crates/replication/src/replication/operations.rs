@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
+use coterie_order::Term;
 use coterie_protocol::internal::execute::{self, GIVEN_UP_MAX};
 use coterie_protocol::internal::request_id::{BLOCK, CLIENT_ORIGIN, RequestId};
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
+use coterie_store::store::Half;
+use coterie_store::store::effect::OperationId;
 
 use super::Replication;
 use super::ordered::Partitions;
-use crate::order::Term;
-use crate::store::Half;
-use crate::store::effect::OperationId;
 
 /// Number of requests given up on a partition from which new ones have to wait. One can tell of more, as others are given up
 /// meanwhile.
@@ -318,7 +318,7 @@ impl Replication {
         let issuer = self.actor().filter(|_| has_leaders)?;
         Some(
             self.operations
-                .issue(issuer, crate::clock::now_ns() / 1_000_000_000),
+                .issue(issuer, coterie_base::clock::now_ns() / 1_000_000_000),
         )
     }
 

@@ -3,9 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use coterie_cluster::transport::{CallError, Link, SendError, Service, Transport};
+use coterie_disk::wal::{Durability, Log, LogOffset, TailError};
+
 use super::wire;
-use crate::transport::{CallError, Link, SendError, Service, Transport};
-use crate::wal::{Durability, Log, LogOffset, TailError};
 
 /// A batch is sent when it has grown to this.
 pub(super) const BATCH_BYTES: usize = 128 * 1024;

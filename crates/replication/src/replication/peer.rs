@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::lock::Mutex;
 use arc_swap::ArcSwapOption;
+use coterie_base::clock::now_ns;
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::Link;
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{Actor, Epoch, NodeId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -15,9 +18,6 @@ use super::grace::Grace;
 use super::hearing::Hearing;
 use super::ordered::{Fitness, Health, Lacking, Lease, ReadRequests};
 use super::staleness::TopologyReport;
-use crate::clock::now_ns;
-use crate::transport::Link;
-use crate::wal::LogOffset;
 
 /// A node that has been silent for longer does not count as a replica that could acknowledge, though its connection stands.
 const GONE_AFTER: Duration = Duration::from_secs(1);

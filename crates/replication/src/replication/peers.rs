@@ -10,8 +10,8 @@ use coterie_protocol::NodeId;
 
 pub use super::following::Following;
 pub use super::peer::{NodeSet, Peer};
-use crate::lock::Mutex;
-use crate::topology::ADMITTED_MAX;
+use coterie_base::lock::Mutex;
+use coterie_cluster::topology::ADMITTED_MAX;
 
 /// Requests that need a node which has not been heard for longer are refused at once.
 const AWAITED_FOR: Duration = Duration::from_millis(500);

@@ -9,21 +9,21 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use coterie_base::aside::aside;
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::{CallId, Inbound, Link, Service};
+use coterie_engine::engine::Engine;
+use coterie_engine::engine::deferred::OnDamage;
+use coterie_engine::engine::repair::Repair;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
+use coterie_store::store::Half;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::compression::{compress, expand};
 use super::wire::Reader;
 use super::{Peer, Replication};
-use crate::aside::aside;
-use crate::engine::Engine;
-use crate::engine::deferred::OnDamage;
-use crate::engine::repair::Repair;
-use crate::lock::Mutex;
-use crate::order::Position;
-use crate::store::Half;
-use crate::transport::{CallId, Inbound, Link, Service};
 
 /// First byte of a request. No `Ask` begins with it.
 pub(super) const FETCH: u8 = 0x63;

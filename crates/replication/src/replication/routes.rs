@@ -2,17 +2,17 @@
 
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::databases::Databases;
+use coterie_cluster::topology::{self, Policy, Step, Topology};
+use coterie_disk::wal::Durability;
+use coterie_order::Sets;
 use coterie_protocol::{DatabaseId, Epoch, NodeId, PartitionId};
+use coterie_store::store::effect::Effects;
+use coterie_store::store::intents::Intent;
 use smallvec::SmallVec;
 
 use super::barrier::{Quorum, Terms};
 use super::peers::{NodeSet, OWN, Peer, Peers};
-use crate::order::Sets;
-use crate::store::Databases;
-use crate::store::effect::Effects;
-use crate::store::intents::Intent;
-use crate::topology::{self, Policy, Step, Topology};
-use crate::wal::Durability;
 
 /// By so much slower than others a node may be and lead, in microseconds.
 const SLOW_MICROS: u32 = 10_000;
@@ -253,7 +253,7 @@ impl Routes {
 
 /// Returns whether the old and the new replicas of a partition decide together (R12).
 fn is_joint(placement: &topology::Placement) -> bool {
-    crate::seams::plant!(NewSetDecidesAlone, return false);
+    coterie_base::seams::plant!(NewSetDecidesAlone, return false);
     placement
         .change
         .as_ref()

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use coterie_cluster::topology::BoxFuture;
+
 use super::{Replication, hot_keys, merging, ordered, repair, silence, used_keys};
-use crate::topology::BoxFuture;
 
 /// One of these tasks.
 #[derive(Clone, Copy, Debug)]

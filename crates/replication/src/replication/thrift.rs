@@ -4,13 +4,15 @@
 //! A majority of three needs one peer, so the one that acknowledges second is *spare*. Only speed depends on this: a spare
 //! peer gets every change at most a [`PAUSE`] later, and is spare no more once it is the first.
 
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU8, AtomicU64};
 use std::time::Duration;
+
+use coterie_base::clock::now_ns;
+use coterie_disk::wal::LogOffset;
 
 use super::barrier::Condition;
 use super::peers::{NodeSet, Peer, Peers};
-use crate::clock::now_ns;
-use crate::wal::LogOffset;
 
 /// Time between two small batches for a spare peer. Writes wait that long if the other peer stalls.
 pub(super) const PAUSE: Duration = Duration::from_millis(4);

@@ -4,18 +4,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_cluster::transport::{CallId, Inbound, Service};
 use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
 use tokio::sync::Notify;
 
 use super::Replication;
 use super::hot_keys::keys_of;
-use crate::aside::aside;
-use crate::transport::{CallId, Inbound, Service};
 
 /// First byte of a message. No other call of `Service::Order` has it.
 pub(super) const USED_KEYS: u8 = 0x67;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use tokio::time::Instant;
 
 use super::Replication;
 use super::ordered::Leader;
-use crate::order::{Position, Term};
-use crate::wal::LogOffset;
 
 /// Time that the other replicas have to confirm all partitions.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use crate::lock::{Mutex, place};
+use coterie_base::lock::{Mutex, place};
 use coterie_base::strand::executor_number;
+use coterie_cluster::transport::Activity;
+use coterie_disk::wal::Log;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -18,8 +20,6 @@ use super::barrier::{Barrier, Condition};
 use super::ordered::Ticket;
 use super::peers::{OWN, Peer, Peers};
 use super::thrift::Thrift;
-use crate::transport::Activity;
-use crate::wal::Log;
 
 /// Too few replicas acknowledged in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,7 +109,7 @@ impl Waiters {
 
     /// In a group, a peer counts for no partition while it lacks any: it could not lead with what it has (G4).
     pub(super) fn set_grouped(&self, is_grouped: bool) {
-        crate::seams::plant!(CountsPartialReplica, return);
+        coterie_base::seams::plant!(CountsPartialReplica, return);
         self.is_grouped.store(is_grouped, Ordering::Release);
     }
 
@@ -303,7 +303,9 @@ impl Entry<'_> {
             line.all.remove(index);
         }
         #[cfg(test)]
-        if crate::lock::schedule::is_planted(crate::lock::schedule::Flaw::SilentHerald) {
+        if coterie_base::lock::schedule::is_planted(
+            coterie_base::lock::schedule::Flaw::SilentHerald,
+        ) {
             line.herald.take_if(|herald| *herald == number);
         }
         let reached = if line.herald == Some(number) {
@@ -327,12 +329,12 @@ mod waiting_tests {
     use std::sync::atomic::AtomicU64;
     use std::time::Duration;
 
+    use coterie_disk::wal::{self, LogOffset};
     use coterie_protocol::NodeId;
     use tokio::time::timeout;
 
     use super::*;
     use crate::replication::barrier::Quorum;
-    use crate::wal::{self, LogOffset};
 
     const TASKS: u64 = 20;
     const WAITS: u64 = 500;
@@ -426,11 +428,11 @@ mod waiting_tests {
 mod tests {
     use std::time::Duration;
 
+    use coterie_disk::wal::{self, Durability, LogOffset, RecordHeader};
     use coterie_protocol::{DatabaseId, NodeId, PartitionId, Version};
 
     use super::*;
     use crate::replication::barrier::{Quorum, Terms};
-    use crate::wal::{self, Durability, LogOffset, RecordHeader};
 
     /// Three nodes, of which the others are not connected; a record, and what has to hold it.
     struct Scene {

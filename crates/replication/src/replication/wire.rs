@@ -14,12 +14,11 @@
 //! | `Digests` call | to a replica | epoch `u64`, items: partition `u16`, database `u16`, digest `u64`, key `bytes` |
 //! | … reply | back | 1 for "refused", or 0 and for each item that differs: its number `u32`, state `bytes` |
 
+use coterie_disk::wal::LogOffset;
 pub use coterie_protocol::internal::execute::{
     ExecuteHead, execution, let_pass_on, may_be_passed_on, read_execution,
 };
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
-
-use crate::wal::LogOffset;
 
 /// A body that ends too early, or is none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -260,8 +259,9 @@ pub fn read_differences(body: &[u8]) -> Result<Vec<(u32, &[u8])>, Malformed> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn offset() -> impl Strategy<Value = LogOffset> {
         any::<u64>().prop_map(LogOffset::from_u64)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_executor::executor::{CommandError, working_memory};
 use flate2::bufread::MultiGzDecoder;
@@ -16,7 +17,6 @@ use hyper::header::CONTENT_ENCODING;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ApiError, Connection, ErrorKind};
-use crate::aside::aside;
 
 /// Each this many bytes of a body extend its time limit by a millisecond, so that slow links can send large ones.
 const BYTES_PER_MS: usize = 64;

@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_config::acl::Account;
+use coterie_executor::executor::session::Session;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::credentials::Login;
 use super::{ApiError, ErrorKind};
-use crate::acl::Account;
-use crate::executor::session::Session;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::node::clients::Client;
 use crate::server::admission::{Arrival, Registered};
 
 /// Maximum number of concurrent HTTP/2 streams.

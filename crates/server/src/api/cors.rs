@@ -1,11 +1,11 @@
 //! Refuses the requests of other sites' pages, except for those that `api-allowed-origins` names (CORS).
 
+use coterie_executor::node::Node;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, StatusCode, Uri};
 
 use super::{ApiError, ErrorKind, Response, response};
-use crate::node::Node;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 

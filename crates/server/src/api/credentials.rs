@@ -4,14 +4,14 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use coterie_config::acl::{Account, DEFAULT_USER, User};
+use coterie_executor::executor::admission::permissions;
 use coterie_protocol::OwnedRequest;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::http::request::Parts;
 
 use super::query::Query;
 use super::{ApiError, Connection, ErrorKind};
-use crate::acl::{Account, DEFAULT_USER, User};
-use crate::executor::admission::permissions;
 
 /// The parameter that stands for a Bearer header, which an `EventSource` can't send.
 pub(super) const TOKEN: &str = "_token";

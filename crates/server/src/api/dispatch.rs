@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use coterie_executor::executor::turns::{after_others, is_alone};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
@@ -13,7 +14,6 @@ use hyper::{HeaderMap, Method, Version};
 use super::{
     ApiError, Body, Connection, ErrorKind, Request, Response, body, cors, grpc, rest, upstash,
 };
-use crate::executor::turns::{after_others, is_alone};
 
 /// Answers a request.
 pub async fn answer(connection: Arc<Connection>, request: Request) -> Response {

@@ -1,11 +1,11 @@
 //! The reason why a request has failed, with its HTTP status and its problem document (RFC 9457).
 
+use coterie_executor::executor::reply::error_line;
+use coterie_executor::executor::{CommandError, reply_limit};
 use hyper::StatusCode;
 use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 
 use super::{Response, response};
-use crate::executor::reply::error_line;
-use crate::executor::{CommandError, reply_limit};
 
 const PROBLEM: &str = "application/problem+json";
 /// Longest message. A script can make its error as large as any reply.

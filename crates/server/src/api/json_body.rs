@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use coterie_base::text;
 use hyper::HeaderMap;
 use hyper::body::Incoming;
 use serde::Deserialize;
 
 use super::{ApiError, Connection, body};
-use crate::text;
 
 /// Deepest nesting of JSON.
 const DEPTH_MAX: usize = 128;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::ports::PortKind;
 use futures_util::FutureExt as _;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -21,8 +23,6 @@ use tokio_util::task::TaskTracker;
 use super::connection::STREAMS_MAX;
 use super::wire::{LINGER, Stream, Wire};
 use super::{ApiError, Connection, dispatch};
-use crate::node::Node;
-use crate::node::ports::PortKind;
 use crate::server::admission::{Arrival, Registered};
 use crate::server::encrypted::Encryption;
 use crate::server::{Server, StartError};

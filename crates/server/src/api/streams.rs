@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::session::Session;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::OwnedRequest;
 use futures_util::{Stream, stream};
 use tokio::sync::mpsc;
 
 use super::connection::{InProgress, Waiting};
 use super::{ApiError, Caller, ErrorKind};
-use crate::executor::session::Session;
-use crate::node::clients::Client;
 use crate::server::admission::Registered;
 
 /// The client of one stream.

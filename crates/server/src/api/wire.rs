@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use coterie_executor::executor::turns;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::{ApiError, Connection};
-use crate::executor::turns;
 
 /// Time for which the rest of a refused body is discarded.
 pub const LINGER: Duration = Duration::from_secs(2);

@@ -7,15 +7,15 @@ use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_config::acl::Account;
+use coterie_executor::executor::session::Session;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::ports::PortKind;
 use tokio::io::AsyncWriteExt;
 
 use super::connection::{Connection, Dormant, Stream};
 use super::socket::Socket;
-use crate::acl::Account;
-use crate::executor::session::Session;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::node::ports::PortKind;
 
 /// The answer to a client that [`is_denied`].
 pub const PROTECTED: &str = "-DENIED Coterie is in protected mode: no password is set, so only connections from \

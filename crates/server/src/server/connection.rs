@@ -21,25 +21,24 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use coterie_base::wakeups::without_wakeups;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_config::config::OutputBufferLimit;
+use coterie_executor::executor::attempt::Outcome;
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::statistics::Pending;
+use coterie_executor::executor::turns::{Wakeup, after_others, is_alone};
+use coterie_executor::executor::{Haste, commit, table};
+use coterie_executor::node::Node;
+use coterie_executor::node::request_latency::Phase;
 use coterie_protocol::{ReplyWriter, Scanner};
+use coterie_store::store::Prefetch;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
 use super::output::{Output, count_sent};
 use super::socket::Socket;
 use super::window::Window;
-use crate::config::OutputBufferLimit;
-use crate::executor::attempt::Outcome;
-use crate::executor::session::Session;
-use crate::executor::statistics::Pending;
-use crate::executor::table;
-use crate::executor::turns::{Wakeup, after_others, is_alone};
-use crate::executor::{Haste, commit};
-use crate::node::Node;
-use crate::node::request_latency::Phase;
-use crate::store::Prefetch;
-use crate::wakeups::without_wakeups;
 use batch::Progress;
 
 pub use dormant::Dormant;

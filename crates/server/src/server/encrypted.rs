@@ -6,6 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use coterie_base::lock::Mutex;
+use coterie_config::acl::Account;
+use coterie_config::config::CertificateUser;
+use coterie_config::tls::{Certificates, Failure, HANDSHAKE, common_name};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -15,12 +21,6 @@ use tokio_rustls::server::TlsStream;
 use super::admission::{self, Arrival, PROTECTED, Registered, is_denied};
 use super::connection::Stream;
 use super::socket::Socket;
-use crate::acl::Account;
-use crate::config::CertificateUser;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::tls::{Certificates, Failure, HANDSHAKE, common_name};
 
 /// Time limit of a handshake.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);

@@ -7,6 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_config::config::Config;
+use coterie_config::config::doors::{self, Door};
+use coterie_executor::node::Node;
+use coterie_executor::node::ports::PortKind;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 
@@ -14,10 +18,6 @@ use super::admission::{Arrival, admit};
 use super::encrypted::Encryption;
 use super::socket::Socket;
 use super::workers::Workers;
-use crate::config::Config;
-use crate::config::doors::{self, Door};
-use crate::node::Node;
-use crate::node::ports::PortKind;
 
 /// Pause after an accept has failed, usually for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

@@ -17,13 +17,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::lasting::lasting;
+use coterie_config::config::Config;
+use coterie_executor::node::Node;
+use coterie_executor::node::ports::PortKind;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::config::Config;
-use crate::lasting::lasting;
-use crate::node::Node;
-use crate::node::ports::PortKind;
 use admission::Arrival;
 use encrypted::Encryption;
 pub use listener::ListenError;

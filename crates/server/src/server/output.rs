@@ -8,14 +8,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_config::config::OutputBufferLimit;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::pubsub::Outbox;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
 use super::buffers::{self, TURN_BYTES};
-use crate::config::OutputBufferLimit;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::node::pubsub::Outbox;
 
 /// Buffer of encoded replies, of which the first part may have been sent.
 ///
@@ -187,8 +187,9 @@ fn over_limit(which: &str) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tokio::io::AsyncReadExt;
+
+    use super::*;
 
     #[tokio::test]
     async fn limits_cut_off_a_client_that_does_not_read() {

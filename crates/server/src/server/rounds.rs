@@ -16,17 +16,17 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use bytes::BytesMut;
+use coterie_base::lock::Mutex;
+use coterie_base::system::transfer::{Each, TRANSFERS_MAX, Transfer, transfer};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::Prefetch;
 
 use super::buffers;
 use super::output::{Output, count_sent};
 use super::socket::Socket;
 use super::window::Window;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::store::Prefetch;
-use crate::system::transfer::{Each, TRANSFERS_MAX, Transfer, transfer};
 
 thread_local! {
     static SENDS: RefCell<Sends> = RefCell::default();

@@ -6,12 +6,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
+use coterie_base::system::transfer::{RECEIVING, SENDING};
 use rustix::io::Errno;
 use rustix::net::{Shutdown, recv, send, shutdown};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-
-use crate::system::transfer::{RECEIVING, SENDING};
 
 /// A connected socket. It closes with its last clone.
 #[derive(Clone)]

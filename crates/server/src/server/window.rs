@@ -3,11 +3,10 @@
 use std::cell::Cell;
 use std::ops::Range;
 
+use coterie_executor::executor::prefetch::{Prepared, locate, prepare};
+use coterie_executor::executor::spec::Handler;
 use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
-
-use crate::executor::prefetch::{Prepared, locate, prepare};
-use crate::executor::spec::Handler;
-use crate::store::{PREFETCH_KEYS, Prefetch, Store};
+use coterie_store::store::{PREFETCH_KEYS, Prefetch, Store};
 
 /// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
 pub(super) const AHEAD_BYTES: usize = 64 * 1024;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_base::strand::Host;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};
@@ -112,7 +112,7 @@ impl Workers {
 impl Worker {
     /// Starts a thread with this name.
     pub fn start(name: String) -> io::Result<Worker> {
-        Worker::start_with(name, crate::wakeups::become_worker)
+        Worker::start_with(name, coterie_base::wakeups::become_worker)
     }
 
     /// Starts one for the requests of other nodes. Some scripts that it offloads are short, so all keep their priority.
@@ -134,8 +134,8 @@ impl Worker {
                 };
             if started.send(Ok(host)).is_ok() {
                 prepare();
-                crate::tier::allow_ring();
-                crate::allocator::arena::join();
+                coterie_disk::tier::allow_ring();
+                coterie_base::allocator::arena::join();
                 // Also ends when the sender is dropped.
                 let _ = runtime.block_on(stopped);
             }

@@ -3,13 +3,13 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
 use super::export::{Style, Tally, put_database};
 use super::requirement::{HASH, Requirement, STREAM};
 use super::{Backlen, StreamFormat, encode, encode_groups, is_ambiguous};
-use crate::lock::Mutex;
 use crate::store::tap::{KeyEncoder, Payload};
 use crate::store::{Entry, Kind};
 

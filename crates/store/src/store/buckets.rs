@@ -6,8 +6,7 @@
 use std::ops::Range;
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
-
-use crate::allocator::size_class;
+use coterie_base::allocator::size_class;
 
 const SLOTS: usize = 7;
 /// Number of low bits of a hash that choose the bucket.

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::Half;
-use super::events::{EventClasses, Subkeys};
-use crate::lock::Mutex;
+use coterie_base::events::{EventClasses, Subkeys};
+use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
+
+use super::Half;
 
 /// A key that expired, or whose fields did, with the details.
 pub type Expiry = (DatabaseId, Box<[u8]>, Departure, ExpiryDetail);

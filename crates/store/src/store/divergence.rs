@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, Version};
 
 use super::effect::{Effect, Effects, Timing, encode_database};
 use super::region::is_mark;
-use crate::order::Position;
 
 /// Memory for the names of diverged keys in all partitions together, in bytes.
 pub const DIVERGED_BYTES_MAX: usize = 32 << 20;
@@ -77,7 +77,7 @@ impl DivergedKeys {
         replica_ms: u64,
         budget: &mut usize,
     ) -> Option<()> {
-        crate::seams::plant!(IgnoresEarlyExpiry, return Some(()));
+        coterie_base::seams::plant!(IgnoresEarlyExpiry, return Some(()));
         if Timing::of(payload.1).time_or(version) >= replica_ms {
             return Some(());
         }
@@ -162,7 +162,7 @@ impl Progress {
         time_ms: u64,
     ) -> Option<()> {
         (self.position, self.time_ms) = (to, self.time_ms.max(time_ms));
-        crate::seams::plant!(ResumesWithoutDivergedKeys, return Some(()));
+        coterie_base::seams::plant!(ResumesWithoutDivergedKeys, return Some(()));
         // The leader has kept these keys within the budget.
         self.keys.add(deletions, |_| true, &mut { usize::MAX })
     }

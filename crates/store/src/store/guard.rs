@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use coterie_base::databases::Databases;
+use coterie_order::PartitionCopy;
 use coterie_protocol::{DatabaseId, Epoch};
 
-use super::{Carry, Databases, Discards, Half, LEADS, Partition, PartitionGuard, measure, region};
-use crate::order::PartitionCopy;
+use super::{Carry, Discards, Half, LEADS, Partition, PartitionGuard, measure, region};
 
 impl PartitionGuard<'_> {
     /// Changes the replica's copy as such: see [`Partition::change_copy`].

@@ -4,12 +4,12 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use coterie_base::databases::Databases;
+use coterie_order::{PartitionCopy, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
-use super::Databases;
 use super::narrowing::Part;
 use super::partition::{Garbage, Partition};
-use crate::order::{PartitionCopy, Term};
 
 /// Half of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]

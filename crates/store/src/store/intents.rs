@@ -248,7 +248,7 @@ impl Intent {
 
     /// Returns whether a change logs a phase of an intent that replicas sync before they acknowledge it (X10).
     pub fn is_among(effects: &[u8]) -> bool {
-        crate::seams::plant!(SkipsPrepareSync, return false);
+        coterie_base::seams::plant!(SkipsPrepareSync, return false);
         let mut effects = Effects::new(DatabaseId::DEFAULT, effects).map_while(Result::ok);
         effects.any(|(_, it)| Self::owner_in(&it).is_some() && !Mark::Unsynced.is_on(&it))
     }
@@ -412,7 +412,7 @@ impl Intents {
     #[inline]
     pub fn abort_active(&mut self) {
         if !self.all.is_empty() {
-            crate::seams::plant!(ForgetsPrepared, *self = Intents::default());
+            coterie_base::seams::plant!(ForgetsPrepared, *self = Intents::default());
             self.all.retain(|_, intent| !intent.is_active());
             self.memory.retain(|id, _| self.all.contains_key(id));
             self.waiters.clear();

@@ -2,12 +2,12 @@
 //!
 //! A slot knows only the last of its keys, and a change whose keys are unknown counts for all. So an offset may be too late, but never too early.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::Position;
 use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::effect::Effects;
-use crate::order::Position;
-use crate::wal::LogOffset;
 
 /// Slots of all partitions together: many times the writes of one round trip.
 const SLOTS: usize = (2 << 20) / size_of::<Slot>();
@@ -57,7 +57,7 @@ impl LastWrites {
             self.floor = before.end;
         }
         self.position = Position::new(before.term, end);
-        crate::seams::plant!(ReadsUncommitted, return);
+        coterie_base::seams::plant!(ReadsUncommitted, return);
         for effect in Effects::new(DatabaseId::DEFAULT, effects) {
             let Some(key) = effect.ok().and_then(|(_, effect)| effect.key()) else {
                 self.floor = end;
@@ -88,8 +88,9 @@ impl LastWrites {
 
 #[cfg(test)]
 mod tests {
+    use coterie_order::Term;
+
     use super::*;
-    use crate::order::Term;
     use crate::store::effect::Effect;
 
     #[test]

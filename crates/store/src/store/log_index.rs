@@ -2,11 +2,11 @@
 //!
 //! A position names an offset in the log of its term's leader, so another node needs this index to find the changes after it.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Position, State, Term};
 use coterie_protocol::{Epoch, Version};
 
 use super::{Half, PartitionGuard};
-use crate::order::{Position, State, Term};
-use crate::wal::LogOffset;
 
 /// Number of latest anchors that are all kept. A failover starts from one of these.
 const RECENT: usize = 32;

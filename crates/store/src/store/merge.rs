@@ -242,7 +242,7 @@ impl Partition {
         if let Effect::ModulePut { .. } = effect {
             self.note_module(database, key);
         }
-        crate::seams::plant!(
+        coterie_base::seams::plant!(
             MergesWithoutMarks,
             self.change(database, |it, _| it.subscribers.forget(key))
         );

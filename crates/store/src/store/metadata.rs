@@ -1,10 +1,10 @@
 //! State of a key in a replicated database beyond its value and one stamp. Most keys need none.
 
+use coterie_base::allocator::size_class;
 use coterie_protocol::Stamp;
 
 use super::collection::Collection;
 use super::register::Register;
-use crate::allocator::size_class;
 use crate::store::effect::Kind;
 
 /// Stamp of the latest `ExpireAt` or `Put`, and the expiry that it set; `None` if the key does not expire.

@@ -53,11 +53,6 @@ mod text;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
-use crate::lock::{Mutex, MutexGuard, place};
-use coterie_base::working_memory::MemoryPool;
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Partitions, Slot};
-
-use crate::order::Term;
 pub use access::AccessClock;
 pub use blocks::Fields;
 pub use blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
@@ -69,8 +64,11 @@ pub use collection::{
 };
 pub use collection::{Field, FieldRange, Weighed};
 pub use collection::{Part, Shelved};
-pub use coterie_base::databases::Databases;
-pub use coterie_base::events;
+use coterie_base::databases::Databases;
+use coterie_base::lock::{Mutex, MutexGuard, place};
+use coterie_base::working_memory::MemoryPool;
+use coterie_order::Term;
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Partitions, Slot};
 pub use departed::{Departed, Departure};
 pub use departed::{Discards, Expiry, ExpiryDetail};
 pub use digest::BUCKETS;

@@ -8,12 +8,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coterie_base::lock::{Mutex, place};
 use coterie_protocol::slot::SLOTS;
 use coterie_protocol::{PartitionId, Version};
 
 use super::halves::{Half, Halves};
 use super::{Partition, PartitionGuard, Store, measure};
-use crate::lock::{Mutex, place};
 
 /// How long [`Store::lock_briefly`] waits.
 const MOMENT: Duration = Duration::from_millis(2);

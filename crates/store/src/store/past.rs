@@ -3,10 +3,9 @@
 
 use std::collections::VecDeque;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, Version};
-
-use crate::order::Position;
-use crate::wal::LogOffset;
 
 /// Maximum size of the changes that are kept of a partition, in bytes.
 const BYTES_MAX: usize = 64 * 1024;
@@ -148,10 +147,10 @@ impl Past {
 
 #[cfg(test)]
 mod tests {
+    use coterie_order::Term;
     use coterie_protocol::Actor;
 
     use super::*;
-    use crate::order::Term;
 
     fn at(term: u64, end: u64) -> Position {
         Position::new(Term::from_bits(term), LogOffset::from_u64(end))

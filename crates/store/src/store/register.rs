@@ -7,7 +7,8 @@
 //! time, so such a base only has to be as late as the known mark. If the known mark was made by [`behind`], an earlier
 //! base counts too: its version only tells when the coordinator learnt of a horizon.
 
-use coterie_protocol::{Actor, Stamp, Version, text::parse_i64};
+use coterie_protocol::text::parse_i64;
+use coterie_protocol::{Actor, Stamp, Version};
 
 use super::Merged;
 use super::digest::{Item, Sums, item, plain_item};
@@ -318,7 +319,7 @@ impl Register {
 
     /// Memory that the register owns, in bytes.
     pub fn allocated_bytes(&self) -> usize {
-        use crate::allocator::size_class;
+        use coterie_base::allocator::size_class;
         let text = match &self.last {
             Some((_, Content::Text(text, _))) => size_class(text.capacity()),
             _ => 0,

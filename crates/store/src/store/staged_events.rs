@@ -2,10 +2,9 @@
 //!
 //! The fields of an event follow it as a record without a class, which earlier versions read and never publish.
 
+use coterie_base::events::{EventClasses, Subkeys};
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use super::events::{EventClasses, Subkeys};
 
 /// A keyspace event that is published at the commit.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::wal::durable::{self, Readers};
+use coterie_disk::wal::durable::{self, Readers};
 
 /// Only the owner has access, since the agreement holds hashes of passwords and the secret of a link between regions.
 const MODE: u32 = 0o600;

@@ -14,7 +14,7 @@ use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{LogIdOptionExt, OptionalSend, RaftLogReader};
 use serde::{Deserialize, Serialize};

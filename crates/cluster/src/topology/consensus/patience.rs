@@ -4,7 +4,7 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::lock::{Condvar, Mutex};
+use coterie_base::lock::{Condvar, Mutex};
 
 /// The pause after the first failure; it doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);

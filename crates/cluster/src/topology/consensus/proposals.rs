@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::lock::{Mutex, place};
+use coterie_base::lock::{Mutex, place};
 use coterie_protocol::{Epoch, NodeId};
 use futures_util::{Stream, stream};
 use openraft::async_runtime::WatchReceiver;

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::{fs, io};
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::{ClusterId, NodeId};
 
 use super::salvage::Salvage;
 use super::{files, standing};
-use crate::lock::Mutex;
 use crate::topology::RecoveryPlan;
 use crate::transport::endpoint::encode;
 

@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::aside::try_aside;
-use crate::lock::{Mutex, place};
+use coterie_base::aside::try_aside;
+use coterie_base::lock::{Mutex, place};
 use serde::{Deserialize, Serialize};
 
 use super::patience::Patience;

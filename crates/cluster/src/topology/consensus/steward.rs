@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
 use coterie_protocol::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode, ServerState};
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use super::proposals::Core;
 use super::types::{Fetch, TopologyAnswer, TopologyRequest};
 use super::voters::choose_voters;
-use crate::aside::aside;
 use crate::topology::{Change, Topology};
 
 /// Time limit for one change of the group or the topology.
@@ -63,7 +63,7 @@ impl Steward {
                 changed = topologies.changed() => if changed.is_err() { return },
                 Some(called) = self.calls.join_next() => self.called(called.ok()),
                 () = core.wake.notified() => {}
-                () = crate::clock::next_tick(self.tick), if leads => {}
+                () = coterie_base::clock::next_tick(self.tick), if leads => {}
             }
         }
     }

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use crate::lock::Mutex;
+use coterie_base::lasting::vital_thread;
+use coterie_base::lock::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::files;
 use super::log::State;
 use super::patience::Patience;
-use crate::lasting::vital_thread;
 
 /// Maximum number of batches that wait to be written.
 const QUEUE: usize = 256;

@@ -101,7 +101,7 @@ impl Participant {
         loop {
             self.report();
             let due = self.report_due();
-            crate::seams::select! {
+            coterie_base::seams::select! {
                 changed = topologies.changed() => {
                     if changed.is_err() {
                         return;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_protocol::{ClusterId, NodeId};
 
 use super::{describe, node};

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coterie_config::config::Layout;
 use coterie_protocol::{ClusterId, DatabaseId, NodeId};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::{describe, node};
-use crate::config::Layout;
 use crate::topology::healing::{Cause, Observed, Remedy, Room};
 use crate::topology::{Amendment, Change, MemberState, Policy, Quorum, Stage, Step, Topology};
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use coterie_config::config::Layout;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use proptest::prelude::*;
 
 use super::changes::{apply, founded};
 use super::{describe, node};
-use crate::config::Layout;
 use crate::topology::{
     Amendment, Change, Entries, Mover, Placement, Policy, Report, Topic, Topology, layout,
 };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 use rand::RngExt;
 

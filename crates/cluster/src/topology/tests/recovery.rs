@@ -1,14 +1,14 @@
 //! What a recovery keeps of each partition, and when one is needed.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, Standing, State, Term};
 use coterie_protocol::{Actor, ClusterId, Epoch};
 
 use super::{describe, node};
-use crate::order::{PartitionCopy, Position, Standing, State, Term};
 use crate::topology::Remains::{Incomplete, Intact, Nothing, Stale};
 use crate::topology::{
     Change, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Survivors, Topology,
 };
-use crate::wal::LogOffset;
 
 const TERM: Term = Term::ZERO.next(Actor(1));
 const SOUND: Standing = Standing {

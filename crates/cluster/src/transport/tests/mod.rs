@@ -8,8 +8,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
 use coterie_harness::free_port;
 use coterie_protocol::internal::{Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId, Partitions};

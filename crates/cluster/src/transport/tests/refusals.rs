@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use coterie_base::clock::Clock;
 use coterie_protocol::internal::{
     Kind, NEWEST_VERSION, PREAMBLE, Reason, Refusal, Scan, Secret, Service, frame,
 };
@@ -13,7 +14,6 @@ use tokio::net::TcpStream;
 
 use super::super::{CallError, Options};
 use super::{Node, eventually, node, options, pair};
-use crate::clock::Clock;
 
 /// Starts two nodes, lets the first dial the second, and returns why either refused.
 async fn refusal_between(a: Options, b: Options) -> Refusal {

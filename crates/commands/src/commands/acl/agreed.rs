@@ -3,11 +3,12 @@
 //! A value is empty for a deleted user. Otherwise it is the user's rules, with hashes in place of passwords, then a line
 //! break, then the digest of the `ACL SETUSER` that made them, if one did.
 
+use coterie_cluster::topology::{Common, Entries, Topic};
+use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed::Own;
+
 use super::users::{end_clients, end_listeners};
-use crate::acl::{DEFAULT_USER, PasswordHash, User};
-use crate::node::Node;
-use crate::node::agreed::Own;
-use crate::topology::{Common, Entries, Topic};
 
 /// A topic and a name, with their value.
 type Entry = ((Topic, Vec<u8>), Vec<u8>);

@@ -1,10 +1,10 @@
 //! Checks key patterns for commands that concern all keys without naming any: backups, restores, exports and replication.
 
-use crate::acl::log::Context;
-use crate::acl::{Access, Denied, Selector};
-use crate::executor::admission::access::Checked;
-use crate::executor::admission::permissions::note;
-use crate::executor::{CommandError, CommandResult, Control, table};
+use coterie_config::acl::log::Context;
+use coterie_config::acl::{Access, Denied, Selector};
+use coterie_executor::executor::admission::access::Checked;
+use coterie_executor::executor::admission::permissions::note;
+use coterie_executor::executor::{CommandError, CommandResult, Control, table};
 
 const SOME_KEYS: CommandError = CommandError::line(
     "NOPERM A snapshot contains every key, so its user needs the permission to read all keys (%R~* or ~*)",

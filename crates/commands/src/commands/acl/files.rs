@@ -3,21 +3,22 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use coterie_base::aside::{aside, try_aside};
+use coterie_base::text::plain;
+use coterie_config::acl::file::{Users, parse};
+use coterie_config::acl::{DEFAULT_USER, Dialect, User};
+use coterie_config::config::{Config, replace_file};
+use coterie_executor::executor::admission::denial::dialect;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_feeds::regions::control::users::note_configured;
+
 use super::mounted::set_passwords;
 use super::users::{all_channels, end_clients, end_listeners};
 use super::{agreed, known_commands};
-use crate::acl::file::{Users, parse};
-use crate::acl::{DEFAULT_USER, Dialect, User};
-use crate::aside::{aside, try_aside};
 use crate::commands::agreement::Proposer;
 use crate::commands::config::edits;
-use crate::config::{Config, replace_file};
-use crate::executor::admission::denial::dialect;
-use crate::executor::admission::region::check_primary;
-use crate::executor::{CommandError, Control, Deferred};
-use crate::node::Node;
-use crate::regions::control::users::note_configured;
-use crate::text::plain;
 
 const NO_FILE: CommandError = CommandError::line(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \

@@ -2,10 +2,11 @@
 
 use std::sync::OnceLock;
 
-use crate::acl::KnownCommands;
+use coterie_config::acl::KnownCommands;
+use coterie_executor::executor::spec::{CommandSpec, Flags, categories};
+use coterie_executor::executor::table;
+
 use crate::commands::table::register;
-use crate::executor::spec::{CommandSpec, Flags, categories};
-use crate::executor::table;
 
 /// Returns the commands that ACL rules can name. Those of the command table keep their index.
 pub fn known_commands() -> &'static KnownCommands {

@@ -10,14 +10,14 @@ mod rule_tests;
 mod table;
 mod users;
 
+use coterie_config::acl::Dialect;
+use coterie_executor::executor::admission::access::Checked;
+use coterie_executor::executor::admission::denial::{Denial, dialect};
+use coterie_executor::executor::spec::{Categories, categories};
+use coterie_executor::executor::{CommandError, CommandResult, Control, table as commands};
 use coterie_protocol::{OwnedRequest, ReplyWriter};
 
 use super::help::{help as list_of, wrong_subcommand};
-use crate::acl::Dialect;
-use crate::executor::admission::access::Checked;
-use crate::executor::admission::denial::{Denial, dialect};
-use crate::executor::spec::{Categories, categories};
-use crate::executor::{CommandError, CommandResult, Control, table as commands};
 
 pub(super) use all_keys::{admit_copy, admit_replica, admit_restore, reads_all_keys};
 pub use files::configured_users;

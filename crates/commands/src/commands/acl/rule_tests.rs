@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use coterie_config::acl::file::{self, Users};
+use coterie_config::acl::{Acl, Denied, Dialect, User, merge_selectors};
+use coterie_executor::executor::admission::access::Checked;
+use coterie_executor::executor::spec::Databases;
+use coterie_executor::executor::{Flags, table};
 use coterie_protocol::{DatabaseId, OwnedRequest};
 use proptest::prelude::*;
 
 use super::known_commands;
-use crate::acl::file::{self, Users};
-use crate::acl::{Acl, Denied, Dialect, User, merge_selectors};
-use crate::executor::admission::access::Checked;
-use crate::executor::spec::Databases;
-use crate::executor::{Flags, table};
 
 fn parse(path: &str, text: &[u8], all_channels: bool) -> Result<Users, String> {
     file::parse(known_commands(), path, text, all_channels)

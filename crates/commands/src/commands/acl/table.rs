@@ -1,12 +1,13 @@
 //! Table of the ACL commands.
 
-use super::files::{load_command, save_command};
-use super::users::{deluser, getuser, list, setuser, users};
-use super::{cat, dryrun, genpass, help, log, whoami};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Audit, CommandSpec, Flags, Handler, Metadata, Secrets, command, container, integer, one_of,
     string, word,
 };
+
+use super::files::{load_command, save_command};
+use super::users::{deluser, getuser, list, setuser, users};
+use super::{cat, dryrun, genpass, help, log, whoami};
 
 /// Common properties of the subcommands of `ACL`.
 const ACL: CommandSpec = CommandSpec::NEW

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_cluster::topology::Entries;
+use coterie_config::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
+use coterie_config::config::{ChannelDefault, Config};
+use coterie_executor::executor::admission::denial::dialect;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::pubsub::Topic;
 use coterie_protocol::ReplyWriter;
 
 use super::agreed;
-use crate::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, merge_selectors};
 use crate::commands::agreement::Proposer;
-use crate::config::{ChannelDefault, Config};
-use crate::executor::admission::denial::dialect;
-use crate::executor::admission::region::check_primary;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::Node;
-use crate::node::pubsub::Topic;
-use crate::topology::Entries;
 
 /// Returns whether new users may use every channel.
 pub fn all_channels(config: &Config) -> bool {

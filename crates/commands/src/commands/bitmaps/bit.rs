@@ -1,13 +1,13 @@
 //! Commands on single bits: `SETBIT`, `GETBIT`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use super::parse_offset;
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// Returns the byte that contains a bit, and a mask for the bit.
 fn place(offset: u64) -> (u64, u8) {

@@ -1,11 +1,11 @@
 //! Counting and finding bits: `BITCOUNT`, `BITPOS`.
 
 use coterie_base::simd::vectorized;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Haste};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult, Haste};
 
 /// Number of bytes that count as one element of a search.
 const BLOCK_BYTES: usize = 64;
@@ -201,8 +201,9 @@ fn find(value: &[u8], bit: bool, BitRange { first, last }: BitRange) -> Option<u
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn bit_at(value: &[u8], at: u64) -> bool {
         value[(at / 8) as usize] & 0x80 >> (at % 8) != 0

@@ -5,15 +5,15 @@
 
 use std::ops::Range;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult, KeyFlags};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use super::check_offset;
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult, KeyFlags};
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// Maximum gap in bytes between fields that are copied and written together. One more effect in the log takes as many
 /// bytes.
@@ -415,8 +415,9 @@ fn execute(call: &mut Call<'_, '_>, operations: &[Operation]) -> CommandResult {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     fn operation(signed: bool, bits: u32, offset: u64, action: Action) -> Operation {
         Operation {

@@ -8,9 +8,8 @@ mod table;
 
 pub use table::COMMANDS;
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::text::parse_i64;
-
-use crate::executor::CommandError;
 
 /// Checks the position of a bit. A string can't be longer than `limit` bytes.
 fn check_offset(offset: Option<i64>, limit: u64) -> Result<u64, CommandError> {

@@ -1,12 +1,13 @@
 //! `BITOP`: bitwise operations between strings.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::Entry;
+use coterie_store::store::effect::Effect;
+
 use crate::commands::rewrite::rewrite;
 use crate::commands::value::string_of;
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Entry;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// Number of bytes that splices must save, besides half of the result, to be logged in its place.
 const SAVING_MIN: usize = 1024;

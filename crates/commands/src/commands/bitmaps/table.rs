@@ -1,10 +1,11 @@
 //! Command table of the bitmap commands.
 
-use super::{bit, count, field, operation};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
     integer, key, one_of, string, word,
 };
+
+use super::{bit, count, field, operation};
 
 const OFFSET: Argument = integer("offset");
 const START: Argument = integer("start");

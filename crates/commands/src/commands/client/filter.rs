@@ -4,15 +4,15 @@ use std::iter::Peekable;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_config::acl::Account;
+use coterie_executor::executor::session::client_info::flags;
+use coterie_executor::executor::spec::{Argument, one_of};
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::text::parse_i64;
 
 use super::ClientType;
-use crate::acl::Account;
-use crate::executor::session::client_info::flags;
-use crate::executor::spec::{Argument, one_of};
-use crate::executor::{CommandError, Control};
-use crate::node::Node;
-use crate::node::clients::Client;
 
 /// Letters that Valkey has for clients. Some of them are never set here.
 const FLAG_LETTERS: &[u8] = b"ABEIMNOPRSTUbcdeirtux";

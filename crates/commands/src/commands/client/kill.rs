@@ -2,12 +2,12 @@
 
 use std::future::ready;
 
+use coterie_executor::executor::{CommandError, Control, Deferred};
 use coterie_protocol::text::parse_i64;
 use futures_util::future::OptionFuture;
 
 use super::as_one_redis;
 use super::filter::Filter;
-use crate::executor::{CommandError, Control, Deferred};
 
 pub fn kill(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let request = call.request;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::session::client_info::{describe, write_line};
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::clients::Client;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
 use super::filter::Filter;
-use crate::executor::session::client_info::{describe, write_line};
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::clients::Client;
 
 /// Number of clients that are shown before other connections of the thread have their turn.
 const SLICE: usize = 64;

@@ -4,15 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::topology::{Member, MemberState};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::{Client, Destination};
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use tokio::time::{sleep, timeout};
-
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::Node;
-use crate::node::clients::{Client, Destination};
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
-use crate::topology::{Member, MemberState};
 
 /// Time from one look at the node's state and its clients to the next; a multiple of the thread's other ticks.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -56,7 +55,7 @@ fn destination(word: &[u8]) -> Result<Destination, CommandError> {
 pub async fn give_notice_of_drains(node: Arc<Node>) {
     let mut began_ms = None;
     loop {
-        crate::clock::next_tick(INTERVAL).await;
+        coterie_base::clock::next_tick(INTERVAL).await;
         if gives_notices(&node) {
             let view = ClusterView::of(&node);
             let own = view.topology.members.get(&view.own);

@@ -8,18 +8,18 @@ mod table;
 mod tracking;
 
 use bytes::Bytes;
+use coterie_executor::executor::forward::on_other_nodes;
+use coterie_executor::executor::reply::OK;
+use coterie_executor::executor::session::ReplyMode;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::blocked::End;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::pause::PauseMode;
 use coterie_protocol::text::parse_i64;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 
 use super::help::wrong_subcommand;
-use crate::executor::forward::on_other_nodes;
-use crate::executor::reply::OK;
-use crate::executor::session::ReplyMode;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::blocked::End;
-use crate::node::clients::Client;
-use crate::node::pause::PauseMode;
 
 pub use table::COMMANDS;
 

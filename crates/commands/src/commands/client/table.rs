@@ -1,10 +1,11 @@
 //! Table of the `CLIENT` subcommands.
 
-use super::filter::LATER_FILTERS;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, Precedes, Secrets, block, command,
     container, integer, one_of, string, word,
 };
+
+use super::filter::LATER_FILTERS;
 
 /// Common properties of the subcommands of `CLIENT`.
 const CLIENT: CommandSpec = CommandSpec::NEW

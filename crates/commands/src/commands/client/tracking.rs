@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::tracking::{Mode, Tracked};
 use coterie_protocol::text::parse_i64;
-
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::tracking::{Mode, Tracked};
 
 const SWITCHED_BROADCAST: &str = "You can't switch BCAST mode on/off before disabling tracking for this client, \
     and then re-enabling it with a different mode.";

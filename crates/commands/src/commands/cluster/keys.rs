@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use coterie_executor::executor::call::at_once;
 use coterie_executor::executor::reply::encoded;
+use coterie_executor::executor::{CommandError, Control, Deferred};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, RespVersion, Slot};
-
-use crate::executor::call::at_once;
-use crate::executor::{CommandError, Control, Deferred};
-use crate::store::{Entry, View};
+use coterie_store::store::{Entry, View};
 
 /// Number of keys that are visited under one lock.
 const STEP: usize = 256;

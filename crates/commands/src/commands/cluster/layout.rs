@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
-
-use crate::node::cluster_view::{ClusterView, Liveness};
 
 /// A range of slots with the same replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]

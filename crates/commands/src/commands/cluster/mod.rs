@@ -12,11 +12,12 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::cluster_view::{
+    ClusterView, is_member, is_one_of_masters, poses_as_standalone,
+};
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::{NodeId, Slot};
-
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::cluster_view::{ClusterView, is_member, is_one_of_masters, poses_as_standalone};
-use crate::node::endpoints::Endpoints;
 
 pub use slot_stats::parse_slot;
 pub use table::COMMANDS;
@@ -68,7 +69,7 @@ fn info(call: &mut Control<'_, '_>) -> CommandResult {
 }
 
 /// Returns the text of `CLUSTER INFO`.
-pub fn cluster_info(node: &crate::node::Node) -> String {
+pub fn cluster_info(node: &coterie_executor::node::Node) -> String {
     summary::text(&ClusterView::of(node), Some(node))
 }
 
@@ -108,7 +109,7 @@ fn my_shard_id(call: &mut Control<'_, '_>) -> CommandResult {
         false => view.own.to_string(),
     };
     call.reply
-        .bulk(crate::lua::digest_of(name.as_bytes()).as_bytes());
+        .bulk(coterie_lua::lua::digest_of(name.as_bytes()).as_bytes());
     Ok(())
 }
 

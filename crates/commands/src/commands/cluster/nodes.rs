@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::NodeId;
 
 use super::layout::{Range, ranges};
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
 
 /// Returns a line for each member, each with a line break at its end. Every member is the master of those slots whose
 /// first replica it is, except for followers in the single layout.

@@ -1,13 +1,13 @@
 //! Slots of the cluster: `CLUSTER SLOTS` and `CLUSTER SHARDS` (<https://redis.io/docs/latest/commands/cluster-slots/>,
 //! <https://redis.io/docs/latest/commands/cluster-shards/>).
 
+use coterie_cluster::topology::Member;
+use coterie_config::config::EndpointType;
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::layout::{Range, reachable, shards};
-use crate::config::EndpointType;
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
-use crate::topology::Member;
 
 /// Writes the reply to `CLUSTER SLOTS`: each range with its nodes. The node to ask first is in the master's place.
 pub fn write_slots(

@@ -1,6 +1,6 @@
 //! Errors for commands that operators of a Redis Cluster use. This cluster works differently, and the errors tell how.
 
-use crate::executor::{CommandError, CommandResult, Control};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
 
 /// Returns the explanation for a subcommand.
 pub fn words(subcommand: &str) -> &'static str {

@@ -2,17 +2,17 @@
 
 use std::cmp::Reverse;
 
+use coterie_executor::executor::call::at_once;
+use coterie_executor::executor::spec::{Argument, integer, one_of, string, word};
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::slot::SLOTS;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, Partitions, ReplyWriter, Request, RespVersion, Slot};
+use coterie_store::store::View;
 
 use super::keys::Walk;
 use crate::commands::help::wrong_subcommand;
-use crate::executor::call::at_once;
-use crate::executor::spec::{Argument, integer, one_of, string, word};
-use crate::executor::{CommandError, Control, Deferred};
-use crate::node::cluster_view::ClusterView;
-use crate::store::View;
 
 /// Names of a slot's figures. All but the first need `cluster-slot-stats-enabled`.
 const FIGURES: [&str; 4] = [

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::readiness::{catching_up, obstacles_line, stalled_partitions};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{ClusterView, LayoutStatus, Liveness, PeerView, Slots};
 use coterie_protocol::NodeId;
 
 use crate::commands::report::{Field, Value};
-use crate::executor::readiness::{catching_up, obstacles_line, stalled_partitions};
-use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, LayoutStatus, Liveness, PeerView, Slots};
 
 /// Counters of Redis' `CLUSTER MIGRATION`, which never runs here.
 const SLOT_MIGRATION: [&str; 7] = [

@@ -1,11 +1,12 @@
 //! Table of `CLUSTER` and related commands.
 
-use super::refusal::refuse;
-use super::slot_stats::ORDER_ARGUMENTS;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Databases, Flags, Handler, Locks, Secrets, block, command,
     container, integer, one_of, string, word,
 };
+
+use super::refusal::refuse;
+use super::slot_stats::ORDER_ARGUMENTS;
 
 const BY_NODES: &str = "O(N), N being the number of nodes";
 

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use coterie_cluster::topology::{Move, Step};
+use coterie_config::config::EndpointType;
+use coterie_executor::node::cluster_view::made_up::{id, topology, view};
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::node::ports::PortKind;
 use coterie_protocol::{Epoch, PartitionId, ReplyWriter, RespVersion};
 
 use super::layout::{masters_first, ranges, reachable, shards};
 use super::{nodes, ranges as replies, refusal, summary, table};
-use crate::config::EndpointType;
-use crate::node::cluster_view::made_up::{id, topology, view};
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
-use crate::node::ports::PortKind;
-use crate::topology::{Move, Step};
 
 fn endpoints() -> Endpoints {
     Endpoints {
@@ -343,11 +343,11 @@ fn the_state_tells_whether_slots_can_be_used() {
     assert_eq!(state(&five)[1], "8192");
     // If one replica is enough, it may be any of them.
     let policy = &mut topology(&mut five).default_policy;
-    policy.write_quorum = crate::topology::Quorum::Count(1);
+    policy.write_quorum = coterie_cluster::topology::Quorum::Count(1);
     assert_eq!(state(&five)[0], "fail", "reads still need a majority");
     assert_eq!(field(&five, "coterie_partitions_unreadable"), "2");
     assert_eq!(field(&five, "coterie_partitions_unwritable"), "0");
-    topology(&mut five).default_policy.read_quorum = crate::topology::Quorum::Count(1);
+    topology(&mut five).default_policy.read_quorum = coterie_cluster::topology::Quorum::Count(1);
     assert_eq!(state(&five), ["ok", "16384", "0", "0"]);
     // With a full disk the node still answers reads.
     let mut three = view(3, 4);

@@ -1,8 +1,7 @@
 //! Entries of commands in `COMMAND DOCS`.
 
+use coterie_executor::executor::{Argument, CommandSpec};
 use coterie_protocol::ReplyWriter;
-
-use crate::executor::{Argument, CommandSpec};
 
 /// Writes the documentation of a command, with that of its subcommands.
 pub fn write(reply: &mut ReplyWriter<'_>, spec: &CommandSpec) {

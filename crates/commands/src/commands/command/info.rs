@@ -1,9 +1,8 @@
 //! Entries of commands in `COMMAND` and `COMMAND INFO`.
 
+use coterie_executor::executor::spec::{Begin, Find, categories};
+use coterie_executor::executor::{CommandSpec, Flags, KeyFlags, KeySpec};
 use coterie_protocol::ReplyWriter;
-
-use crate::executor::spec::{Begin, Find, categories};
-use crate::executor::{CommandSpec, Flags, KeyFlags, KeySpec};
 
 /// Flags in the order of Redis, which does not show `MAY_REPLICATE`.
 const FLAGS: &[(Flags, &str)] = &[

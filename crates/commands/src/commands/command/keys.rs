@@ -1,10 +1,9 @@
 //! Keys among the arguments of a command, and how it uses them (`COMMAND GETKEYS`).
 
+use coterie_executor::executor::spec::Find;
+use coterie_executor::executor::spec::key_access::{flags, incomplete, places};
+use coterie_executor::executor::{CommandError, Flags, KeyFlags, KeySpec};
 use coterie_protocol::Request;
-
-use crate::executor::spec::Find;
-use crate::executor::spec::key_access::{flags, incomplete, places};
-use crate::executor::{CommandError, Flags, KeyFlags, KeySpec};
 
 /// Returns the keys of a request in order, and how the command uses them.
 pub fn of(request: Request<'_>) -> Result<Vec<(&[u8], KeyFlags)>, CommandError> {

@@ -8,9 +8,9 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::executor::spec::{CommandSpec, categories};
-use crate::executor::table::{self as commands, Command};
-use crate::executor::{CommandError, CommandResult, Control};
+use coterie_executor::executor::spec::{CommandSpec, categories};
+use coterie_executor::executor::table::Command;
+use coterie_executor::executor::{CommandError, CommandResult, Control, table as commands};
 use coterie_protocol::text::glob::{self, Case};
 
 pub use table::COMMANDS;

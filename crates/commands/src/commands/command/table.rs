@@ -1,6 +1,6 @@
 //! Table of `COMMAND` and its subcommands.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, command, one_of, pattern, string,
 };
 

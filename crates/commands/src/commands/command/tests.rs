@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
+use coterie_executor::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, Keys};
 use coterie_protocol::{OwnedRequest, Request};
 
 use super::{commands, keys};
-use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, Keys};
 
 fn all() -> impl Iterator<Item = &'static CommandSpec> {
     crate::commands::table::register();

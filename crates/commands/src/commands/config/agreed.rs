@@ -1,16 +1,17 @@
 //! Cluster-wide settings as entries of the cluster's agreement. `Config::entry` has the encoding.
 
+use coterie_cluster::topology::{Common, Entries, Topic, conflicts, healing, layout};
+use coterie_config::acl::{DEFAULT_USER, User};
+use coterie_config::config::Config;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed::Own;
+
 use super::changed;
-use crate::acl::{DEFAULT_USER, User};
 use crate::commands::acl;
 use crate::commands::agreement::{Proposer, is_value};
 use crate::commands::coterie::layout::hide_shards;
-use crate::config::Config;
-use crate::executor::admission::region::check_primary;
-use crate::executor::{CommandError, Control, Deferred};
-use crate::node::Node;
-use crate::node::agreed::Own;
-use crate::topology::{Common, Entries, Topic, conflicts, healing, layout};
 
 /// The setting that is agreed as a change of the default user, so that only its hash leaves the node.
 pub(super) const PASSWORD: &str = "requirepass";

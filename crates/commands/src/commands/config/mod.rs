@@ -9,20 +9,21 @@ pub mod sources;
 mod table;
 pub mod unsaved;
 
+use coterie_base::aside::try_aside;
+use coterie_base::events::EventClasses;
+use coterie_config::acl::DEFAULT_USER;
+use coterie_config::config::{Config, RewriteError, descriptors};
+use coterie_config::service;
+use coterie_engine::engine::tiering::{TierRefusal, TierSettings};
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::statistics::Baseline;
+use coterie_feeds::regions::control::users::note_configured;
+
 use super::acl::configured_users;
 use super::help;
 use super::report::totals::Totals;
-use crate::acl::DEFAULT_USER;
-use crate::aside::try_aside;
-use crate::config::{Config, RewriteError, descriptors};
-use crate::engine::tiering::{TierRefusal, TierSettings};
-use crate::executor::admission::region::check_primary;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::Node;
-use crate::node::statistics::Baseline;
-use crate::regions::control::users::note_configured;
-use crate::service;
-use crate::store::events::EventClasses;
 
 pub use table::COMMANDS;
 

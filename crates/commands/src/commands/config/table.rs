@@ -1,9 +1,10 @@
 //! Table of the configuration commands.
 
-use super::{get, help, reset_statistics, rewrite, set};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Audit, CommandSpec, Flags, Handler, Locks, Metadata, Secrets, block, command, container, string,
 };
+
+use super::{get, help, reset_statistics, rewrite, set};
 
 /// Common properties of the subcommands of `CONFIG`.
 const CONFIG: CommandSpec = CommandSpec::NEW

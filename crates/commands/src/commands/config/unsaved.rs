@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 
+use coterie_cluster::topology::Topic;
+use coterie_config::acl::User;
+use coterie_config::acl::file::Users;
+use coterie_config::config::Config;
+use coterie_executor::node::Node;
+use coterie_executor::node::configured::Configured;
+use coterie_lua::lua::digest_of;
 use serde::{Deserialize, Serialize};
 
 use super::item::{Part, merged};
-use crate::acl::User;
-use crate::acl::file::Users;
-use crate::config::Config;
-use crate::lua::digest_of;
-use crate::node::Node;
-use crate::node::configured::Configured;
-use crate::topology::Topic;
 
 /// What a new start would lose. The program that reads it may be of another version, so fields keep their names and types.
 #[derive(Default, Serialize, Deserialize)]

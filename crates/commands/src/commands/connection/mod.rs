@@ -2,14 +2,14 @@
 
 mod table;
 
+use coterie_config::acl::DEFAULT_USER;
+use coterie_executor::executor::admission::permissions::authenticate;
+use coterie_executor::executor::{CommandError, CommandResult, Control};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, RespVersion};
 
 use super::client::{set_name, valid_name};
 use super::sentinel::replica::ReplicaRole;
-use crate::acl::DEFAULT_USER;
-use crate::executor::admission::permissions::authenticate;
-use crate::executor::{CommandError, CommandResult, Control};
 
 pub use table::COMMANDS;
 

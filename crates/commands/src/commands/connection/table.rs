@@ -1,6 +1,6 @@
 //! Table of the connection commands.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Databases, Flags, Handler, Secrets, block, command, integer,
     string,
 };

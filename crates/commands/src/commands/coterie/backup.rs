@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::aside::try_aside;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_executor::executor::admission::region::check_complete;
+use coterie_executor::executor::session::backup::Reading;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::metadata_history::changed_settings;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
+use coterie_replication::replication::ordered::Leader;
+use coterie_replication::replication::{Replication, Vouched};
 
-use crate::aside::try_aside;
 use crate::commands::acl;
-use crate::engine::backup::UNFINISHED_RESTORE;
-use crate::executor::admission::region::check_complete;
-use crate::executor::session::backup::Reading;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::metadata_history::changed_settings;
-use crate::replication::ordered::Leader;
-use crate::replication::{Replication, Vouched};
-use crate::wal::LogOffset;
 
 pub use base::{base, snapshot};
 pub use digest::digest;

@@ -1,14 +1,14 @@
 //! The `conflicts` field of `COTERIE.POLICY`: whether a database keeps concurrent values as siblings.
 
+use coterie_cluster::topology::Policy;
+use coterie_executor::executor::consensus::refusal;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{Proposal, ProposalError};
 use coterie_protocol::{DatabaseId, Epoch, ReplyWriter};
 
 use super::write_epoch;
 use crate::commands::agreement::Proposer;
-use crate::executor::consensus::refusal;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::Node;
-use crate::node::cluster_view::{Proposal, ProposalError};
-use crate::topology::Policy;
 
 /// Removes the field from the names and values of a change. Returns whether it asks for siblings, if it is there.
 pub(super) fn take(words: &mut Vec<&[u8]>) -> Result<Option<bool>, CommandError> {

@@ -1,8 +1,8 @@
 //! `COTERIE.CONSISTENCY`: number of replicas that the requests of one connection wait for.
 
-use crate::executor::session::Consistency;
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::topology::{InvalidQuorum, Quorum};
+use coterie_cluster::topology::{InvalidQuorum, Quorum};
+use coterie_executor::executor::session::Consistency;
+use coterie_executor::executor::{CommandError, CommandResult, Control};
 
 pub fn consistency(call: &mut Control<'_, '_>) -> CommandResult {
     if call.request.len() == 1 {

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use coterie_cluster::topology::{Entries, Topic, layout};
+use coterie_config::config::{Layout, Redirect};
+use coterie_executor::executor::consensus::Drafted;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{LayoutStatus, poses_as_standalone};
 use coterie_protocol::internal::Capability;
 use tokio::time::timeout;
 
 use super::topology::view_for_client;
 use crate::commands::agreement::Proposer;
-use crate::config::{Layout, Redirect};
-use crate::executor::consensus::Drafted;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::Node;
-use crate::node::cluster_view::{LayoutStatus, poses_as_standalone};
-use crate::topology::{Entries, Topic, layout};
 
 /// Longest time that the reply to a change waits until this node has applied it.
 const APPLIED_WITHIN: Duration = Duration::from_secs(5);

@@ -2,15 +2,16 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::aside::try_aside;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::admission::resources::OUT_OF_MEMORY;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_replication::replication::Local;
+use coterie_store::rdb::file::{FileReader, Item};
+
 use super::backup::{clustered, is_alone};
-use crate::aside::try_aside;
 use crate::commands::dump::loader::{KeyLoader, NotLoaded};
-use crate::executor::admission::region::check_primary;
-use crate::executor::admission::resources::OUT_OF_MEMORY;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::Node;
-use crate::rdb::file::{FileReader, Item};
-use crate::replication::Local;
 
 /// Number of bytes whose items are in memory at once.
 const WINDOW_BYTES: usize = 1 << 20;

@@ -16,11 +16,10 @@ mod tests;
 mod topology;
 mod upgrade;
 
+use coterie_executor::executor::consensus::refusal;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::cluster_view::Proposal;
 use coterie_protocol::{Epoch, ReplyWriter};
-
-use crate::executor::consensus::refusal;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::cluster_view::Proposal;
 
 pub use table::COMMANDS;
 pub use topology::write as write_topology;

@@ -2,10 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::internal::login::welcome;
-
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::cluster_view::ClusterView;
 
 pub fn native(call: &mut Control<'_, '_>) -> CommandResult {
     // Like `HELLO`, the command needs no permission, so it has to check the login itself.

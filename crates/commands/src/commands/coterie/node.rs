@@ -2,12 +2,12 @@
 
 use std::future::ready;
 
+use coterie_base::aside::try_aside;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::cluster_view::{ClusterView, Proposal};
 use coterie_protocol::NodeId;
 
 use super::topology::{view_for_client, write_members};
-use crate::aside::try_aside;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::cluster_view::{ClusterView, Proposal};
 
 /// Minimum number of digits of an abbreviated id.
 const PREFIX_MIN: usize = 4;

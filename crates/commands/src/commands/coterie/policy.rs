@@ -1,17 +1,17 @@
 //! `COTERIE.POLICY`: how each database is replicated.
 
+use coterie_base::databases::Databases;
+use coterie_cluster::topology::{Policy, Quorum};
+use coterie_disk::wal::Durability;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::cluster_view::{ClusterView, Proposal};
+use coterie_feeds::regions::control::storage::latest;
 use coterie_protocol::text::{parse_i64, parse_u64};
 use coterie_protocol::{DatabaseId, ReplyWriter};
 
 use super::conflicts;
 use super::consistency::quorum;
-use crate::executor::admission::region::check_primary;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::cluster_view::{ClusterView, Proposal};
-use crate::regions::control::storage::latest;
-use crate::store::Databases;
-use crate::topology::{Policy, Quorum};
-use crate::wal::Durability;
 
 /// Maximum number of replicas of a key.
 const REPLICAS_MAX: u64 = 16;

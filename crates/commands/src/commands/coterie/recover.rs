@@ -2,11 +2,10 @@
 
 use std::net::SocketAddr;
 
+use coterie_cluster::topology::{RecoveryPlan, Remains};
+use coterie_executor::executor::consensus::refusal;
+use coterie_executor::executor::{CommandError, Control, Deferred};
 use coterie_protocol::{ClusterId, NodeId, ReplyWriter};
-
-use crate::executor::consensus::refusal;
-use crate::executor::{CommandError, Control, Deferred};
-use crate::topology::{RecoveryPlan, Remains};
 
 pub fn recover(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let confirmed = match call.request.len() {

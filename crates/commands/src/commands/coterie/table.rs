@@ -1,6 +1,6 @@
 //! Table of the commands that Redis does not have.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Audit, Categories, CommandSpec, Databases, Flags, Handler, KEY, KeyFlags, KeySpec,
     Locks, Secrets, block, command, container, integer, one_of, string, word,
 };

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use coterie_cluster::topology::{Move, Policy, Quorum, Step};
+use coterie_config::config::Config;
+use coterie_disk::wal::Durability;
+use coterie_executor::executor::execute_one;
+use coterie_executor::executor::session::{Consistency, Session};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::cluster_view::made_up::{self, MadeUp, id, topology};
+use coterie_executor::node::cluster_view::{ClusterView, Proposal};
 use coterie_protocol::{Actor, DatabaseId, Epoch, Frame, OwnedRequest, RespVersion, frame};
 
 use super::{consistency, node, policy};
-use crate::config::Config;
-use crate::executor::execute_one;
-use crate::executor::session::{Consistency, Session};
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::node::cluster_view::made_up::{self, MadeUp, id, topology};
-use crate::node::cluster_view::{ClusterView, Proposal};
-use crate::topology::{Move, Policy, Quorum, Step};
-use crate::wal::Durability;
 
 /// A node and a session on it.
 struct Server {
@@ -37,7 +37,7 @@ impl Server {
         }
     }
 
-    fn in_cluster(view: ClusterView) -> (Server, Arc<crate::lock::Mutex<Vec<Proposal>>>) {
+    fn in_cluster(view: ClusterView) -> (Server, Arc<coterie_base::lock::Mutex<Vec<Proposal>>>) {
         let server = Server::new(Config::default());
         let proposals = Arc::default();
         let cluster = MadeUp {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use coterie_cluster::topology::{Member, MemberState, Step, Wait};
+use coterie_executor::executor::{CommandResult, Control};
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::policy;
-use crate::executor::{CommandResult, Control};
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
-use crate::topology::{Member, MemberState, Step, Wait};
 
 /// What every move waits for while the topology can't change.
 const NO_AGREEMENT: &[u8] = b"agreement on the topology, for which too few nodes answer";

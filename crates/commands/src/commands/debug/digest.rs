@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use coterie_engine::engine::{Scope, Transaction};
+use coterie_executor::executor::call::at_once;
+use coterie_executor::executor::cold::unreadable;
+use coterie_executor::executor::{CommandError, CommandResult, Control, reply};
+use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
+use coterie_store::store::cold::Wait;
+use coterie_store::store::{Checksum, Entry, Partition, View};
 
 use super::{Outcome, allow_reads, answer, peek};
-use crate::engine::{Scope, Transaction};
-use crate::executor::call::at_once;
-use crate::executor::cold::unreadable;
-use crate::executor::{CommandError, CommandResult, Control, reply};
-use crate::node::Node;
-use crate::store::cold::Wait;
-use crate::store::{Checksum, Entry, Partition, View};
 
 /// Maximum number of entries hashed under one lock.
 const SLICE_ENTRIES: usize = 64;

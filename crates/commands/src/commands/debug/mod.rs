@@ -10,26 +10,28 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coterie_base::aside::try_aside;
+use coterie_base::clock::Clock;
+use coterie_config::config::DebugCommand;
+use coterie_disk::wal::checkpoint::Checkpoint;
+use coterie_engine::engine::{Scope, Transaction};
+use coterie_executor::executor::cold::unreadable;
+use coterie_executor::executor::reply::encoded;
+use coterie_executor::executor::spec::{
+    CommandSpec, Databases, Flags, Handler, Locks, Secrets, command,
+};
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
+use coterie_executor::node::distributed::Breakpoint;
 use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
+use coterie_store::store::module::visit_encoding;
+use coterie_store::store::{Entry, Kind};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::help::{help, wrong_subcommand};
 use super::value::encoding_name;
-use crate::aside::try_aside;
-use crate::clock::Clock;
-use crate::config::DebugCommand;
-use crate::engine::{Scope, Transaction};
-use crate::executor::cold::unreadable;
-use crate::executor::reply::encoded;
-use crate::executor::spec::{CommandSpec, Databases, Flags, Handler, Locks, Secrets, command};
-use crate::executor::{CommandError, Control, Deferred};
-use crate::node::Node;
-use crate::node::checkpoints::make_checkpoint_in_turn;
-use crate::node::distributed::Breakpoint;
-use crate::store::module::visit_encoding;
-use crate::store::{Entry, Kind};
-use crate::wal::checkpoint::Checkpoint;
 
 /// Command table of `DEBUG`.
 pub static COMMANDS: &[CommandSpec] = &[command("debug", -2, CommandSpec::NEW)

@@ -2,15 +2,15 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::wal::{LogOffset, NoRoom};
+use coterie_engine::engine::Scope;
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::Node;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use super::Outcome;
-use crate::engine::Scope;
-use crate::executor::{CommandError, Control};
-use crate::node::Node;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::wal::{LogOffset, NoRoom};
 
 /// Number of keys created before the task yields to others.
 const KEYS_PER_TURN: u64 = 64;

@@ -1,9 +1,9 @@
 //! `DEBUG PROTOCOL`: replies of each type.
 
+use coterie_executor::executor::{CommandError, Control};
 use coterie_protocol::{ReplyWriter, RespVersion};
 
 use super::{Outcome, answer};
-use crate::executor::{CommandError, Control};
 
 const UNKNOWN: &str = "ERR Wrong protocol type name. Please use one of the following: \
     string|integer|double|bignum|null|array|set|map|attrib|push|verbatim|true|false";

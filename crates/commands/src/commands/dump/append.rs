@@ -1,17 +1,17 @@
 //! `COTERIE.BACKUP APPEND`: writes a value that is too large for one `RESTORE`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::admission::resources::check_allocation;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_u64;
+use coterie_store::rdb;
+use coterie_store::store::effect::{Effect, Kind};
+use coterie_store::store::module::{self, Part, Partial};
+use coterie_store::store::{Entry, StreamId};
 
 use super::{Options, decode, positioned, store};
 use crate::commands::keys::{Copied, Value};
-use crate::executor::admission::resources::check_allocation;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::rdb;
-use crate::store::effect::{Effect, Kind};
-use crate::store::events::EventClasses;
-use crate::store::module::{self, Part, Partial};
-use crate::store::{Entry, StreamId};
 
 /// A part does not fit the key.
 #[derive(Debug, thiserror::Error)]

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
+use coterie_disk::wal::{Log, NoRoom};
+use coterie_engine::engine::{Moment, Scope, Transaction};
+use coterie_executor::executor::call::bytes_max;
+use coterie_executor::node::Node;
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
+use coterie_store::rdb::exact;
+use coterie_store::rdb::file::{FileError, Item, Key};
+use coterie_store::store::cold::UnreadableKey;
+use coterie_store::store::effect::{Effect, StringEncoding};
+use coterie_store::store::{PREFETCH_KEYS, Prefetch};
 
 use super::append::{Continuation, Mismatch, module_effect};
 use super::kept;
 use crate::commands::keys::Copied;
-use crate::engine::{Moment, Scope, Transaction};
-use crate::executor::call::bytes_max;
-use crate::node::Node;
-use crate::rdb::exact;
-use crate::rdb::file::{FileError, Item, Key};
-use crate::store::cold::UnreadableKey;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::{PREFETCH_KEYS, Prefetch};
-use crate::wal::{Log, NoRoom};
 
 /// Longest wait for room in the log before it is asked for again.
 const ROOM_WITHIN: Duration = Duration::from_secs(1);

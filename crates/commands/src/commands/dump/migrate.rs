@@ -5,18 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_executor::executor::reply::bulk;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::{CommandError, Control, Deferred, execute_one};
+use coterie_executor::node::Node;
 use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, Request, RespVersion, frame};
+use coterie_store::rdb::dump::without_field_expiry;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::executor::session::{Origin, Session};
-use crate::executor::spec::Positions;
-use crate::executor::{CommandError, Control, Deferred, execute_one};
-use crate::node::Node;
-use crate::rdb::dump::without_field_expiry;
 
 /// Index of the first option.
 const OPTIONS: usize = 6;

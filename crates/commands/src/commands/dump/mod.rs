@@ -5,22 +5,21 @@ pub(crate) mod loader;
 mod migrate;
 mod table;
 
+use coterie_base::events::EventClasses;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_config::config::Config;
+use coterie_executor::executor::admission::resources::check_allocation;
+use coterie_executor::executor::{Call, CommandError, CommandResult, working_memory};
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_i64;
+use coterie_store::rdb::{self, AnyValue};
+use coterie_store::store::effect::{Effect, Kind, StringEncoding};
+use coterie_store::store::module::Partial;
+use coterie_store::store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
 
 use super::keys::{Copied, Value};
 use super::value::{is_compact, is_compact_set, is_compact_sorted_set};
 use super::whole_values;
-use crate::config::Config;
-use crate::executor::admission::resources::check_allocation;
-use crate::executor::working_memory;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::rdb::{self, AnyValue};
-use crate::store::effect::{Effect, Kind, StringEncoding};
-use crate::store::events::EventClasses;
-use crate::store::module::Partial;
-use crate::store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
 
 pub use table::COMMANDS;
 

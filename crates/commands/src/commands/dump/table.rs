@@ -1,10 +1,11 @@
 //! Command table of `DUMP`, `RESTORE` and `MIGRATE`.
 
-use super::{dump, migrate, restore};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Secrets, block, command,
     integer, key, string, word,
 };
+
+use super::{dump, migrate, restore};
 
 /// Common properties of these commands.
 const GENERIC: CommandSpec = CommandSpec::NEW

@@ -2,11 +2,10 @@
 
 mod table;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
-
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
+use coterie_store::store::effect::Effect;
 
 pub use table::COMMANDS;
 

@@ -1,10 +1,11 @@
 //! Command table of the expiry of keys.
 
-use super::{expire, expireat, expiretime, persist, pexpire, pexpireat, pexpiretime, pttl, ttl};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, integer,
     one_of, unix_time, word,
 };
+
+use super::{expire, expireat, expiretime, persist, pexpire, pexpireat, pexpiretime, pttl, ttl};
 
 const CONDITION: Argument = one_of(
     "condition",

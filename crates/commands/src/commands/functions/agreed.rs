@@ -1,10 +1,11 @@
 //! Libraries as entries of the cluster's agreement. A value is the latest change of a library, as in the node's file.
 
+use coterie_cluster::topology::{Common, Entries, Topic};
+use coterie_executor::node::Node;
+use coterie_lua::lua::functions::{Change, Changed};
+
 use super::library::ACCEPTED_WITHIN;
 use super::spread::take_in;
-use crate::lua::functions::{Change, Changed};
-use crate::node::Node;
-use crate::topology::{Common, Entries, Topic};
 
 /// Returns the entries for changes.
 pub fn entries(changes: impl IntoIterator<Item = Change>) -> Entries {

@@ -1,12 +1,12 @@
 //! Calls functions: `FCALL`, `FCALL_RO`.
 
+use coterie_executor::executor::CommandError;
+use coterie_executor::executor::local::transaction::Unit;
+use coterie_lua::lua::{Ended, Host};
 use coterie_protocol::Request;
 
 use super::library::{LOADED_WITHIN, load};
 use crate::commands::scripts::{checked_count, run_in};
-use crate::executor::CommandError;
-use crate::executor::local::transaction::Unit;
-use crate::lua::{Ended, Host};
 
 /// `FCALL`
 pub fn fcall(

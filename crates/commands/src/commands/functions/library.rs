@@ -4,15 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::text::split_quoted;
+use coterie_executor::executor::CommandError;
+use coterie_executor::node::Node;
+use coterie_lua::lua::functions::{FLAGS, Function, FunctionFlags, Library};
+use coterie_lua::lua::{BAD_NAME, Host, Interpreter, LogLevel, Registered, is_name};
 use coterie_protocol::{Request, RespVersion};
+use coterie_store::rdb::functions::decode;
 
 use crate::commands::scripts::{log, with_interpreter};
-use crate::executor::CommandError;
-use crate::lua::functions::{FLAGS, Function, FunctionFlags, Library};
-use crate::lua::{BAD_NAME, Host, Interpreter, LogLevel, Registered, is_name};
-use crate::node::Node;
-use crate::rdb::functions::decode;
-use crate::text::split_quoted;
 
 /// Time limit for loading a library.
 pub const LOADED_WITHIN: Duration = Duration::from_millis(500);

@@ -5,16 +5,17 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::executor::reply::{OK, encoded};
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::is_one_of_masters;
+use coterie_lua::lua::functions::{Change, Conflict, Libraries, Library};
+
 use super::library::{LOADED_WITHIN, compile, libraries_of};
 use super::{agreed, spread};
 use crate::commands::agreement::Proposer;
 use crate::commands::help::wrong_subcommand;
-use crate::executor::admission::region::check_primary;
-use crate::executor::reply::{OK, encoded};
-use crate::executor::{CommandError, Control, Deferred};
-use crate::lua::functions::{Change, Conflict, Libraries, Library};
-use crate::node::Node;
-use crate::node::cluster_view::is_one_of_masters;
 
 /// `FUNCTION LOAD`
 pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

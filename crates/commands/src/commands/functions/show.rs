@@ -1,11 +1,11 @@
 //! Shows function libraries: `FUNCTION LIST`, `DUMP`, `STATS`, `HELP`.
 
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_lua::lua::functions::{FLAGS, Function};
 use coterie_protocol::ReplyWriter;
+use coterie_protocol::text::glob::{Case, matches};
 
 use crate::commands::help;
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::lua::functions::{FLAGS, Function};
-use coterie_protocol::text::glob::{Case, matches};
 
 /// `FUNCTION LIST`
 pub fn list(call: &mut Control<'_, '_>) -> CommandResult {
@@ -71,7 +71,7 @@ fn show(reply: &mut ReplyWriter<'_>, function: &Function) {
 pub fn dump(call: &mut Control<'_, '_>) -> CommandResult {
     let libraries = call.node.functions.libraries();
     call.reply
-        .bulk(&crate::rdb::functions::encode(libraries.codes()));
+        .bulk(&coterie_store::rdb::functions::encode(libraries.codes()));
     Ok(())
 }
 

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::Service;
+use coterie_executor::node::Node;
+use coterie_lua::lua::functions::Change;
 use coterie_protocol::NodeId;
+use coterie_replication::replication::Peer;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::agreed::unagreed;
 use super::library::{LOADED_WITHIN, compile};
-use crate::lua::functions::Change;
-use crate::node::Node;
-use crate::replication::Peer;
-use crate::transport::Service;
 
 /// Time limit for other nodes to confirm a change. Disconnected nodes get it when they are back.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);

@@ -1,11 +1,12 @@
 //! Table of the function commands.
 
-use super::{call, manage, show};
-use crate::commands::scripts::{keys_of_script, kill, of_function};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Metadata,
     command, container, integer, one_of, string, word,
 };
+
+use super::{call, manage, show};
+use crate::commands::scripts::{keys_of_script, kill, of_function};
 
 /// Note for the keys of `FCALL`.
 const NOTE: &str =

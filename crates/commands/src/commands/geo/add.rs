@@ -1,8 +1,9 @@
 //! `GEOADD`: stores places in a sorted set.
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+
 use super::place;
 use crate::commands::sorted_sets::{Options, add};
-use crate::executor::{Call, CommandError, CommandResult};
 
 /// `GEOADD`: adds places, or moves existing ones.
 pub fn geoadd(call: &mut Call<'_, '_>) -> CommandResult {

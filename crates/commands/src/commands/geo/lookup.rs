@@ -1,9 +1,10 @@
 //! Commands on known places: `GEOPOS`, `GEODIST`, `GEOHASH`.
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+
 use super::grid::Place;
 use super::{unit, write_distance, write_place};
 use crate::commands::value::sorted_set_of;
-use crate::executor::{Call, CommandError, CommandResult};
 
 /// `GEOPOS`: returns the longitudes and latitudes of places.
 pub fn geopos(call: &mut Call<'_, '_>) -> CommandResult {

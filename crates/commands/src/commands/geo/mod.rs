@@ -15,7 +15,8 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 
 pub use table::COMMANDS;
 
-use crate::executor::CommandError;
+use coterie_executor::executor::CommandError;
+
 use grid::{LATITUDE_MAX, LONGITUDE_MAX, Place};
 
 /// Parses a unit of length. Returns its length in metres.

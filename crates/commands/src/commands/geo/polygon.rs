@@ -1,11 +1,11 @@
 //! Polygons as areas of a search. Their sides are straight lines in degrees of longitude and latitude.
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::grid::{Place, Rectangle, to_degrees, to_radians};
 use super::place;
-use crate::executor::CommandError;
 
 /// A polygon of at least three corners. The last one is joined to the first.
 #[derive(Debug)]

@@ -2,8 +2,13 @@
 
 use std::ops::Bound;
 
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::{ReplyWriter, Request};
+use coterie_store::store::{SortedSetView, Text};
 
 use super::area::cells;
 use super::grid::Place;
@@ -12,11 +17,6 @@ use super::shape::Shape;
 use super::{write_distance, write_place};
 use crate::commands::sorted_sets::{copies, replace};
 use crate::commands::value::sorted_set_of;
-use crate::executor::offload::Haste;
-use crate::executor::spec::Positions;
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::{SortedSetView, Text};
 
 /// `GEORADIUS`: finds places in a circle, and can store them.
 pub fn georadius(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,14 +1,14 @@
 //! Arguments of the searches: area, order, number and destination of the results.
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
+use coterie_store::store::SortedSetView;
 
 use super::grid::Place;
 use super::polygon::Polygon;
 use super::shape::{Extent, Shape};
 use super::{place, unit};
-use crate::executor::CommandError;
-use crate::store::SortedSetView;
 
 /// Command whose arguments are parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,11 +1,12 @@
 //! Command table of the geospatial commands.
 
-use super::{add, lookup, search};
-use crate::commands::sorted_sets::has_no_options;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Plain, block,
     command, double, integer, key, one_of, string, word,
 };
+
+use super::{add, lookup, search};
+use crate::commands::sorted_sets::has_no_options;
 
 /// Unit of a distance.
 const UNIT: Argument = one_of(

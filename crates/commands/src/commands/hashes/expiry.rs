@@ -3,17 +3,17 @@
 //! An expired field is missing for every command, and `HLEN` does not count it. A change of a field's expiry writes the
 //! field again with its value: in a cluster, the last write of either wins.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::rdb::FIELD_EXPIRY_MAX;
+use coterie_store::store::effect::{Effect, Kind};
+use coterie_store::store::element_effect;
 use hashbrown::HashMap;
 
 use super::{hash, hash_of};
 use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::rdb::FIELD_EXPIRY_MAX;
-use crate::store::effect::{Effect, Kind};
-use crate::store::element_effect;
-use crate::store::events::EventClasses;
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;

@@ -1,13 +1,14 @@
 //! Command table of the expiry of hash fields.
 
+use coterie_executor::executor::spec::{
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
+    integer, one_of, string, unix_time, word,
+};
+
 use super::expiry::{
     hexpire, hexpireat, hexpiretime, hpersist, hpexpire, hpexpireat, hpexpiretime, hpttl, httl,
 };
 use super::timed::{hgetdel, hgetex, hsetex};
-use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
-    integer, one_of, string, unix_time, word,
-};
 
 const FIELDS: Argument = block(
     "fields",

@@ -1,12 +1,12 @@
 //! Commands on several or all fields.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{HashView, Kind, Text};
 use hashbrown::HashSet;
 
 use super::{hash, hash_of, set_fields};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{HashView, Kind, Text};
 
 /// `HSET`: sets fields, and returns how many of them are new.
 pub fn hset(call: &mut Call<'_, '_>) -> CommandResult {

@@ -16,12 +16,12 @@ pub(super) use expiry_table::EXPIRATION;
 pub use table::COMMANDS;
 pub(super) use timed::form_of as expiry_form;
 
+use coterie_executor::executor::{Call, CommandError};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{HashView, Kind};
 use smallvec::SmallVec;
 
 use super::value::hash_of;
-use crate::executor::{Call, CommandError};
-use crate::store::effect::Effect;
-use crate::store::{HashView, Kind};
 
 /// Returns the hash at the call's key and counts the access (LRU or LFU).
 fn hash<'t>(call: &'t mut Call<'_, '_>) -> Result<Option<HashView<'t>>, CommandError> {

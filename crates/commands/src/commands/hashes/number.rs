@@ -1,11 +1,11 @@
 //! Hash fields as counters.
 
+use coterie_base::long_double;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{Kind, element_effect};
 
 use super::hash;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::long_double;
-use crate::store::{Kind, element_effect};
 
 /// `HINCRBY`: adds a number to the integer in a field.
 pub fn hincrby(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,8 +1,9 @@
 //! `HRANDFIELD`: random fields.
 
+use coterie_executor::executor::{Call, CommandResult};
+
 use super::hash_of;
 use crate::commands::sampling::{Choice, answer};
-use crate::executor::{Call, CommandResult};
 
 /// `HRANDFIELD`: returns random fields, with their values on request.
 pub fn hrandfield(call: &mut Call<'_, '_>) -> CommandResult {

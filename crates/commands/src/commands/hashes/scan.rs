@@ -1,10 +1,11 @@
 //! `HSCAN`: returns the fields of a hash, a few with each call.
 
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::Kind;
+
 use super::hash_of;
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::is_compact;
-use crate::executor::{Call, CommandResult};
-use crate::store::Kind;
 
 /// `HSCAN`: returns fields with their values.
 pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {

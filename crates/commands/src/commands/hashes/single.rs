@@ -1,8 +1,9 @@
 //! Commands on single fields.
 
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::HashView;
+
 use super::{hash, hash_of, set_fields};
-use crate::executor::{Call, CommandResult};
-use crate::store::HashView;
 
 /// `HGET`: returns the value of a field.
 pub fn hget(call: &mut Call<'_, '_>) -> CommandResult {

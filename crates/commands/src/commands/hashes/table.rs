@@ -1,10 +1,11 @@
 //! Command table of the hash commands.
 
-use super::{many, number, random, scan, single};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Plain, Portable,
     block, command, double, integer, pattern, string, word,
 };
+
+use super::{many, number, random, scan, single};
 
 const FIELD: Argument = string("field");
 const FIELDS: Argument = FIELD.multiple();

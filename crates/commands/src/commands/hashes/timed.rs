@@ -1,16 +1,16 @@
 //! Reading or setting fields together with their expiry: `HGETEX`, `HSETEX`, `HGETDEL`.
 
+use coterie_executor::executor::working_memory::check_reply;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::effect::{Effect, Kind};
+use coterie_store::store::element_effect;
 use hashbrown::{HashMap, HashSet};
 
 use super::expiry::{Change, NOT_POSITIVE, change_fields, fields, resolve};
 use super::{hash, hash_of};
 use crate::commands::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};
-use crate::executor::working_memory::check_reply;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::{Effect, Kind};
-use crate::store::element_effect;
 
 /// The differences between the options of `HGETEX` and `HSETEX`.
 struct Grammar {

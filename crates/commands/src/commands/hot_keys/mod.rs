@@ -3,12 +3,12 @@
 mod plan;
 mod table;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::load::{Collection, Metric, Plan, Scope};
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::slot::SLOTS;
 
 use super::help;
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::load::{Collection, Metric, Plan, Scope};
 
 pub use table::COMMANDS;
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::cluster_view::is_cluster;
+use coterie_executor::node::load::{Metric, Plan};
 use coterie_protocol::slot::SLOTS;
 use coterie_protocol::text::parse_i64;
 
 use crate::commands::cluster::parse_slot;
-use crate::executor::{CommandError, Control};
-use crate::node::cluster_view::is_cluster;
-use crate::node::load::{Metric, Plan};
 
 pub fn parse(call: &Control<'_, '_>) -> Result<Plan, CommandError> {
     let request = call.request;

@@ -1,6 +1,6 @@
 //! Command table of `HOTKEYS`.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Databases, Flags, Handler, Secrets, block, command, container, integer,
     word,
 };

@@ -1,9 +1,12 @@
 //! `PFCOUNT`: estimates the number of distinct elements.
 
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::hyperloglog::{
+    cache, cached, estimate, merge_into, no_registers, registers_of,
+};
+
 use super::{corrupted, sketch_of};
-use crate::executor::{Call, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::hyperloglog::{cache, cached, estimate, merge_into, no_registers, registers_of};
 
 /// `PFCOUNT`: returns the estimate for one sketch, or for several merged ones.
 pub fn pfcount(call: &mut Call<'_, '_>) -> CommandResult {

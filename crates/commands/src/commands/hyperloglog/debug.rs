@@ -1,8 +1,9 @@
 //! Diagnostics of sketches: `PFDEBUG`, `PFSELFTEST`.
 
+use coterie_executor::executor::{Call, CommandError, CommandResult, Control};
+use coterie_store::store::hyperloglog::{Encoding, Run, Sketch, estimate, registers_of, runs};
+
 use super::{copy_of, corrupted, keep};
-use crate::executor::{Call, CommandError, CommandResult, Control};
-use crate::store::hyperloglog::{Encoding, Run, Sketch, estimate, registers_of, runs};
 
 /// `PFDEBUG`: shows the registers or the encoding of a sketch, or makes it dense.
 pub fn pfdebug(call: &mut Call<'_, '_>) -> CommandResult {

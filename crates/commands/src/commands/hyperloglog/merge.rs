@@ -1,9 +1,10 @@
 //! `PFMERGE`: merges sketches.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::hyperloglog::{Encoding, encoding, merge_into, no_registers};
+
 use super::{copy_of, corrupted, keep, sketch_of, sparse_max};
-use crate::executor::{Call, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::hyperloglog::{Encoding, encoding, merge_into, no_registers};
 
 /// `PFMERGE`: merges sketches into the one at the first key.
 pub fn pfmerge(call: &mut Call<'_, '_>) -> CommandResult {

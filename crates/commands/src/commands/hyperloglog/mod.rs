@@ -7,15 +7,15 @@ mod table;
 
 pub use table::COMMANDS;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Stamp;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
+use coterie_store::store::hyperloglog::{Corrupted, Sketch, encoding, is_dense_with};
 
 use super::rewrite::rewrite;
 use super::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
-use crate::store::hyperloglog::{Corrupted, Sketch, encoding, is_dense_with};
 
 /// Returns the error for a sketch with malformed registers.
 fn corrupted(_: Corrupted) -> CommandError {

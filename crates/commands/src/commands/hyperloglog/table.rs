@@ -1,10 +1,11 @@
 //! Command table of the HyperLogLog commands.
 
-use super::{count, debug, merge, pfadd};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Secrets, command, key,
     string,
 };
+
+use super::{count, debug, merge, pfadd};
 
 /// Common properties of the HyperLogLog commands.
 const SKETCH: CommandSpec = CommandSpec::NEW

@@ -1,5 +1,8 @@
 //! `ITEM.BATCH`: operations on items of several keys, of which all or none take effect.
 
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::table::SplitBatch;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::{OwnedRequest, Request};
 use hashbrown::HashSet;
 
@@ -7,9 +10,6 @@ use super::Words;
 use super::operation::{Action, Expiry, Operation};
 use super::write::Plan;
 use crate::commands::strings::digest_of;
-use crate::executor::spec::Positions;
-use crate::executor::table::SplitBatch;
-use crate::executor::{Call, CommandError, CommandResult};
 
 const OPERATIONS_MAX: usize = 1000;
 

@@ -1,14 +1,14 @@
 //! Calls compute functions: `ITEM.CALL` and `ITEM.CALL_RO`.
 
+use coterie_executor::executor::local::transaction::Unit;
+use coterie_executor::executor::{CommandError, CommandResult};
+use coterie_lua::lua::{Computation, Ended, Host, LogLevel};
 use coterie_protocol::{Request, RespVersion};
+use coterie_store::store::{Entry, Weighed};
 
 use super::selection::Selection;
 use super::{Words, functions};
 use crate::commands::scripts::run_in;
-use crate::executor::local::transaction::Unit;
-use crate::executor::{CommandError, CommandResult};
-use crate::lua::{Computation, Ended, Host, LogLevel};
-use crate::store::{Entry, Weighed};
 
 const TOO_LARGE: &[u8] = b"COMPUTE The result is larger than a reply may be";
 /// Walking an item in Lua takes about as long as copying this many elements into a reply.

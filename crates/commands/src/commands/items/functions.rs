@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::reply::OK;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_lua::lua::functions::{Libraries, Library};
+use coterie_lua::lua::is_name;
+
 use super::quoted;
 use crate::commands::functions::{LOADED_WITHIN, change_libraries, compile_library};
 use crate::commands::help;
 use crate::commands::scripts::with_interpreter;
-use crate::executor::reply::OK;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::lua::functions::{Libraries, Library};
-use crate::lua::is_name;
 
 const PREFIX: &[u8] = b"coterie_compute_";
 const NAME_BYTES_MAX: usize = 128;

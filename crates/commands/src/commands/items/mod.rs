@@ -12,10 +12,9 @@ mod write;
 pub(super) use batch::split as split_batch;
 pub use table::COMMANDS;
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::Request;
-
-use crate::executor::CommandError;
-use crate::store::Entry;
+use coterie_store::store::Entry;
 
 /// The arguments that are left to parse.
 struct Words<'a> {

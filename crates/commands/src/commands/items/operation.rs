@@ -1,13 +1,13 @@
 //! Parses an operation on one item, and checks its conditions.
 
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{CommandError, CommandResult};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::{parse_i64, parse_u64};
 
 use super::{Words, quoted, set_once};
 use crate::commands::hashes::{expiry_form, resolve_expiry};
 use crate::commands::strings::digest_of;
-use crate::executor::offload::Haste;
-use crate::executor::{CommandError, CommandResult};
 
 #[derive(Clone, Copy)]
 pub(super) enum Action<'a> {

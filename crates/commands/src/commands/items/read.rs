@@ -1,14 +1,14 @@
 //! Reads items: `ITEM.GET` and `ITEM.RANGE`.
 
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::ReplyWriter;
+use coterie_store::store::Field;
 
 use super::selection::Selection;
 use super::{Words, version_of};
 use crate::commands::strings::digest_of;
 use crate::commands::value::hash_of;
-use crate::executor::offload::Haste;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Field;
 
 const DEFAULT_LIMIT: usize = 100;
 const LIMIT_MAX: usize = 10_000;

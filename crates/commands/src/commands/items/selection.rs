@@ -1,10 +1,10 @@
 //! Parses the options that select a range of items.
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::text::parse_u64;
+use coterie_store::store::FieldRange;
 
 use super::{Words, set_once};
-use crate::executor::CommandError;
-use crate::store::FieldRange;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Selection<'a> {

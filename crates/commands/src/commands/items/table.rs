@@ -1,11 +1,12 @@
 //! Table of the item commands.
 
-use super::{batch, compute, functions, read, write};
-use crate::commands::hashes::EXPIRATION;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Locks,
     Metadata, block, command, container, integer, one_of, string, word,
 };
+
+use super::{batch, compute, functions, read, write};
+use crate::commands::hashes::EXPIRATION;
 
 const RANGE_KEY: Argument = string("range-key");
 const FUNCTION: Argument = string("function");

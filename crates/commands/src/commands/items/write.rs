@@ -1,13 +1,14 @@
 //! Changes of single items: `ITEM.PUT` and `ITEM.DEL`.
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::effect::{Effect, Kind};
+use coterie_store::store::element_effect;
+
 use super::operation::{Action, Expiry, Operation};
 use super::read::write_expiry;
 use super::{Words, version_of};
 use crate::commands::strings::digest_of;
 use crate::commands::value::hash_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::{Effect, Kind};
-use crate::store::element_effect;
 
 /// An operation whose conditions hold, and which can no longer fail.
 pub(super) struct Plan<'a> {

@@ -4,21 +4,20 @@ mod table;
 
 use std::cell::Cell;
 
+use coterie_base::events::EventClasses;
 use coterie_base::working_memory::{Consumer, Overdraft};
+use coterie_engine::engine::Transaction;
 use coterie_executor::executor::admission::resources::check_allocation;
+use coterie_executor::executor::{
+    Call, CommandError, CommandResult, Control, Haste, reply_limit, table as command_table,
+    working_memory,
+};
+use coterie_executor::node::Node;
 use coterie_json::commands::{self, Change, Documents, Error, Growth, Handler, Write};
 use coterie_json::{Budget, Document, Exhausted, JsonType};
 use coterie_modules::modules::writes;
 use coterie_protocol::DatabaseId;
-
-use crate::engine::Transaction;
-use crate::executor::{
-    Call, CommandError, CommandResult, Control, Haste, reply_limit, table as command_table,
-    working_memory,
-};
-use crate::node::Node;
-use crate::store::events::EventClasses;
-use crate::store::module;
+use coterie_store::store::module;
 pub use table::COMMANDS;
 
 /// A written value is in memory as the edit, in the log's record, and in the document.

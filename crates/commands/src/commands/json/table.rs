@@ -1,13 +1,13 @@
 //! Command table of the JSON commands.
 
-use coterie_json::commands;
-
-use super::{debug_help, mget, mset, run, run_on};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Parts, block,
     command, container, double, integer, one_of, string, word,
 };
-use crate::redis_replication::valkey_json;
+use coterie_feeds::redis_replication::valkey_json;
+use coterie_json::commands;
+
+use super::{debug_help, mget, mset, run, run_on};
 
 const PATH: Argument = string("path");
 const KEY_AND_PATH: &[Argument] = &[KEY, PATH.optional()];

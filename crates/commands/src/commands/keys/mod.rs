@@ -5,15 +5,15 @@ mod transfer;
 
 use std::collections::BTreeSet;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::routing::router::MOVING;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::effect::{Effect, Kind, StringEncoding};
+use coterie_store::store::element_effect;
 
 use super::value::kind_name;
-use crate::executor::routing::router::MOVING;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::{Effect, Kind, StringEncoding};
-use crate::store::element_effect;
-use crate::store::events::EventClasses;
 use transfer::{copy_value, move_value};
 
 pub use table::COMMANDS;
@@ -202,7 +202,7 @@ pub(super) enum Value {
     /// Elements, and the attributes of a stream.
     Collection(Kind, Elements, Pairs),
     /// An encoded module value.
-    Module(crate::store::module::Tag, Vec<u8>),
+    Module(coterie_store::store::module::Tag, Vec<u8>),
 }
 
 impl Copied {

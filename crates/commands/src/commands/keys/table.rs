@@ -1,11 +1,12 @@
 //! Command table of the generic commands.
 
-use super::{
-    copy, del, exists, flushall, flushdb, kind, move_key, rename, renamenx, swapdb, touch,
-};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Audit, Categories, CommandSpec, Databases, Flags, Handler, KEY, KEYS, KeyFlags,
     KeySpec, Locks, Parts, Plain, Portable, command, integer, key, one_of, word,
+};
+
+use super::{
+    copy, del, exists, flushall, flushdb, kind, move_key, rename, renamenx, swapdb, touch,
 };
 
 /// Tells clients to add up the replies of all shards.

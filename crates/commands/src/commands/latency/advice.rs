@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use crate::config::{Config, Durability};
-use crate::node::Node;
-use crate::node::latency::{
+use coterie_config::config::{Config, Durability};
+use coterie_executor::node::Node;
+use coterie_executor::node::latency::{
     COMMAND, DISK_WAIT, EXPIRE_CYCLE, Event, FAST_COMMAND, FORWARDING_WAIT, QUORUM_WAIT,
 };
 

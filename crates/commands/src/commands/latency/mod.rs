@@ -4,9 +4,10 @@ mod advice;
 mod chart;
 mod table;
 
+use coterie_executor::executor::table::Command;
+use coterie_executor::executor::{CommandError, CommandResult, Control, table as commands};
+
 use super::help;
-use crate::executor::table::{self as commands, Command};
-use crate::executor::{CommandError, CommandResult, Control};
 
 pub use table::COMMANDS;
 

@@ -1,7 +1,10 @@
 //! Command table of `LATENCY`.
 
+use coterie_executor::executor::spec::{
+    CommandSpec, Flags, Handler, Secrets, command, container, string,
+};
+
 use super::{doctor, graph, help, histogram, history, latest, reset};
-use crate::executor::spec::{CommandSpec, Flags, Handler, Secrets, command, container, string};
 
 /// Common properties of the subcommands of `LATENCY`.
 const LATENCY: CommandSpec = CommandSpec::NEW

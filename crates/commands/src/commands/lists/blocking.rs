@@ -1,12 +1,13 @@
 //! List commands that can wait for an element: `BLPOP`, `BRPOP`, `BLMPOP`, `BLMOVE`, `BRPOPLPUSH`.
 
+use coterie_executor::executor::blocking::Wait;
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::Kind;
+
 use super::End;
 use super::ends::{Many, first_list, pop_one};
 use super::transfer::{ends, transfer};
 use crate::commands::timeout::timeout;
-use crate::executor::blocking::Wait;
-use crate::executor::{Call, CommandResult};
-use crate::store::Kind;
 
 /// `BLPOP`: like `LPOP` on the first list that exists; waits if there is none.
 pub fn blpop(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,11 +1,12 @@
 //! Command table of the list commands that can wait.
 
-use super::table::{DESTINATION, LIST, SIDES};
-use super::{blocking, ends};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, command, double, integer,
     key, one_of,
 };
+
+use super::table::{DESTINATION, LIST, SIDES};
+use super::{blocking, ends};
 
 const TIMEOUT: Argument = double("timeout");
 

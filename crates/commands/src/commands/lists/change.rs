@@ -1,14 +1,15 @@
 //! Changes at any position of a list: `LSET`, `LREM`, `LTRIM`, `LINSERT`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, insert_changes};
+
 use super::removal::Removal;
 use super::search::for_each_match;
 use super::{End, index_of, indices, integer, list};
 use crate::commands::value::list_of;
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, insert_changes};
 
 /// `LSET`: replaces the element at an index.
 pub fn lset(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,23 +1,21 @@
 //! Commands on the ends of a list: `LPUSH`, `LPOP` and similar ones.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::cold::shelves::Loader;
+use coterie_executor::executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::working_memory::check_reply;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{Actor, ReplyWriter, Request};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{ListChange, ListView, Position, Weighed, insert_changes};
 use smallvec::SmallVec;
 
 use super::removal::Removal;
 use super::{End, list, removed};
 use crate::commands::value::list_of;
-use crate::executor::cold::shelves::Loader;
-use crate::executor::offload::BULK_BYTES;
-use crate::executor::offload::Haste;
-use crate::executor::spec::Positions;
-use crate::executor::working_memory::check_reply;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::node::Node;
-use crate::store::Weighed;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{ListChange, ListView, Position, insert_changes};
 
 /// `LPUSH`: inserts elements at the start of a list, which is created if missing.
 pub fn lpush(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,16 +1,16 @@
 //! Commands that read lists: `LLEN`, `LRANGE`, `LINDEX`, `LPOS`.
 
+use coterie_executor::executor::cold::shelves::{Direction, Loader};
+use coterie_executor::executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{ListView, Weighed};
 
 use super::search::for_each_match;
 use super::{End, index_of, indices, integer, list};
 use crate::commands::value::list_of;
-use crate::executor::cold::shelves::{Direction, Loader};
-use crate::executor::offload::{BULK_BYTES, Haste};
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::{ListView, Weighed};
 
 /// `LLEN`: returns the number of elements.
 pub fn llen(call: &mut Call<'_, '_>) -> CommandResult {

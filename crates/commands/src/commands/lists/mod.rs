@@ -17,11 +17,12 @@ use coterie_protocol::text::parse_i64;
 pub use blocking_table::COMMANDS as BLOCKING_COMMANDS;
 pub use table::COMMANDS;
 
+use coterie_executor::executor::cold::shelves::{Direction, Loader};
+use coterie_executor::executor::{Call, CommandError};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, ListView, Position, Text};
+
 use super::value::list_of;
-use crate::executor::cold::shelves::{Direction, Loader};
-use crate::executor::{Call, CommandError};
-use crate::store::effect::Effect;
-use crate::store::{Kind, ListView, Position, Text};
 
 /// An end of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

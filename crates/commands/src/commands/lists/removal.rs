@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::cold::shelves::Loader;
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, ListView, Position, Shelved};
 use smallvec::SmallVec;
 
 use super::removed;
-use crate::executor::cold::shelves::Loader;
-use crate::executor::{Call, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, ListView, Position, Shelved};
 
 /// Elements that are to be removed.
 pub struct Removal<'c> {

@@ -1,9 +1,10 @@
 //! Finds the elements of a list that have a value.
 
+use coterie_executor::executor::cold::shelves::Loader;
+use coterie_executor::executor::{CommandResult, Haste};
+use coterie_store::store::{ListView, Position, Weighed};
+
 use super::End;
-use crate::executor::cold::shelves::Loader;
-use crate::executor::{CommandResult, Haste};
-use crate::store::{ListView, Position, Weighed};
 
 /// Compares the `count` elements from an end inward. Calls `found` with the distance from that end and the position of
 /// each match, as long as it returns `true`.

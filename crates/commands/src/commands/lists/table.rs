@@ -1,10 +1,11 @@
 //! Command table of the list commands.
 
-use super::{change, ends, lookup, transfer};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys,
     Portable, command, integer, key, one_of, string, word,
 };
+
+use super::{change, ends, lookup, transfer};
 
 const ELEMENT: Argument = string("element");
 const ELEMENTS: Argument = ELEMENT.multiple();

@@ -1,12 +1,12 @@
 //! Moving elements between lists: `LMOVE`, `RPOPLPUSH`.
 
+use coterie_executor::executor::{Call, CommandError, CommandResult, working_memory};
+use coterie_store::store::Kind;
+use coterie_store::store::effect::Effect;
+
 use super::ends::{push, remove_end};
 use super::{End, removed};
 use crate::commands::value::list_of;
-use crate::executor::working_memory;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Kind;
-use crate::store::effect::Effect;
 
 /// `LMOVE`: moves an element from one end of a list to one end of another.
 pub fn lmove(call: &mut Call<'_, '_>) -> CommandResult {

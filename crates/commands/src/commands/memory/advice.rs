@@ -2,9 +2,10 @@
 
 use std::fmt::Write;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::memory::has_statistics;
+
 use crate::commands::report::{MemoryFigures, human_bytes};
-use crate::node::Node;
-use crate::node::memory::has_statistics;
 
 /// Minimum size of the data in bytes for which the figures of the allocator and the system are meaningful.
 const DATASET_MIN: usize = 16 << 20;

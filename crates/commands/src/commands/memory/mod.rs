@@ -6,14 +6,14 @@ mod table;
 
 use std::io::ErrorKind::Unsupported;
 
+use coterie_base::aside::try_aside;
 use coterie_executor::executor::reply::encoded;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::memory;
 use coterie_protocol::text::parse_i64;
 
 use super::help;
 use super::report::MemoryFigures;
-use crate::aside::try_aside;
-use crate::executor::{Call, CommandError, CommandResult, Control, Deferred};
-use crate::node::memory;
 
 pub use table::COMMANDS;
 

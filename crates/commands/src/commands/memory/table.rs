@@ -1,9 +1,10 @@
 //! Command table of `MEMORY`.
 
-use super::{doctor, help, malloc_stats, purge, stats, usage};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Locks, command, container, integer,
 };
+
+use super::{doctor, help, malloc_stats, purge, stats, usage};
 
 /// Common properties of the subcommands of `MEMORY`.
 const MEMORY: CommandSpec = CommandSpec::NEW.group("server").since("4.0.0");

@@ -5,19 +5,19 @@ mod table;
 
 use std::sync::Arc;
 
+use coterie_executor::executor::admission::region::check_complete;
+use coterie_executor::executor::admission::restore::check_finished;
+use coterie_executor::executor::session::ReplyMode;
+use coterie_executor::executor::session::replica::{Handshake, Server};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::feed::Replica;
+use coterie_feeds::redis_replication::outbound::link;
 use coterie_protocol::text::parse_i64;
+use coterie_store::rdb::StreamFormat;
+use coterie_store::rdb::export::Format;
+use coterie_store::rdb::tap::AmbiguousStreams;
 
 use super::acl;
-use crate::executor::admission::region::check_complete;
-use crate::executor::admission::restore::check_finished;
-use crate::executor::session::ReplyMode;
-use crate::executor::session::replica::{Handshake, Server};
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::feed::Replica;
-use crate::rdb::StreamFormat;
-use crate::rdb::export::Format;
-use crate::rdb::tap::AmbiguousStreams;
-use crate::redis_replication::outbound::link;
 
 pub use table::COMMANDS;
 

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::feed::{Module, Replica};
 use coterie_protocol::ReplyWriter;
 
 use crate::commands::report::{Field, Value};
-use crate::node::Node;
-use crate::node::feed::{Module, Replica};
 
 /// Writes the reply of `ROLE` on a master.
 pub fn role(node: &Node, reply: &mut ReplyWriter<'_>) {

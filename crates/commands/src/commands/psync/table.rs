@@ -1,10 +1,11 @@
 //! Table of the commands that Redis replicas send to their master.
 
-use super::{psync, replconf, sync};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     CommandSpec, Databases, Flags, Handler, Secrets, command, integer, string,
 };
-use crate::redis_replication::outbound::leaders;
+use coterie_feeds::redis_replication::outbound::leaders;
+
+use super::{psync, replconf, sync};
 
 /// Common properties of the commands of replicas.
 const REPLICATION: CommandSpec = CommandSpec::NEW

@@ -2,15 +2,15 @@
 
 mod table;
 
+use coterie_executor::executor::admission::permissions;
+use coterie_executor::executor::routing::router::Router;
+use coterie_executor::executor::session::{Message, ReplyMode};
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::pubsub::{Subscriptions, Topic};
 use coterie_protocol::OwnedRequest;
 
 use super::help::wrong_subcommand;
 use super::sentinel::SWITCH_MASTER;
-use crate::executor::admission::permissions;
-use crate::executor::routing::router::Router;
-use crate::executor::session::{Message, ReplyMode};
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::pubsub::{Subscriptions, Topic};
 
 pub use table::COMMANDS;
 
@@ -109,7 +109,7 @@ fn publish(call: &mut Control<'_, '_>) -> CommandResult {
 /// Sentinel clients would take their passwords to the address in such a message.
 fn check_administrator(call: &Control<'_, '_>) -> CommandResult {
     let request = OwnedRequest::new(&["CONFIG", "SET", "sentinel-master-name", "any"]);
-    let command = crate::executor::table::find(request.request())?;
+    let command = coterie_executor::executor::table::find(request.request())?;
     match permissions::is_allowed(call.node, call.session, command, request.request()) {
         true => Ok(()),
         false => Err(CommandError::line(

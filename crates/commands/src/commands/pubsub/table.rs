@@ -1,6 +1,6 @@
 //! Command table of publish/subscribe.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Channels, CommandSpec, Flags, Handler, KeyFlags, KeySpec, block, command, container, pattern,
     string,
 };

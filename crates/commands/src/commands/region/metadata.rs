@@ -5,23 +5,23 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::aside::try_aside;
+use coterie_cluster::topology::Entries;
+use coterie_config::acl::Dialect;
+use coterie_config::acl::file::Users;
+use coterie_executor::executor::consensus::{Drafted, LoneTurn, agree_for_node, change, refusal};
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, catalog};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::Proposal;
+use coterie_executor::node::indexes::SearchMetadata;
+use coterie_executor::node::restore::RESTORING;
+use coterie_feeds::regions::control::metadata::{Metadata, Policies};
+use coterie_feeds::regions::control::{Refusal, catch_up, users};
+use coterie_lua::lua::functions::Libraries;
 use coterie_protocol::DatabaseId;
 
-use crate::acl::Dialect;
-use crate::acl::file::Users;
-use crate::aside::try_aside;
-use crate::commands::functions::{ACCEPTED_WITHIN, compile_library};
-use crate::commands::{acl, config, functions};
-use crate::executor::consensus::{Drafted, LoneTurn, agree_for_node, change, refusal};
-use crate::executor::{CommandError, CommandResult, Control, Deferred, catalog};
-use crate::lua::functions::Libraries;
-use crate::node::Node;
-use crate::node::cluster_view::Proposal;
-use crate::node::indexes::SearchMetadata;
-use crate::node::restore::RESTORING;
-use crate::regions::control::metadata::{Metadata, Policies};
-use crate::regions::control::{Refusal, catch_up, users};
-use crate::topology::Entries;
+use crate::commands::functions::{self, ACCEPTED_WITHIN, compile_library};
+use crate::commands::{acl, config};
 
 /// Size up to which entries share an amendment.
 const AMENDMENT_BYTES: usize = 1 << 20;

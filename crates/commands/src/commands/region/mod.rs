@@ -6,14 +6,14 @@ mod table;
 
 use std::net::SocketAddr;
 
+use coterie_config::config::Address;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::region::LINK_USER;
+use coterie_feeds::regions::control::answer::Request;
+use coterie_feeds::regions::control::{operations, wait};
 use tokio::time::timeout_at;
 
 use super::acl::admit_copy;
-use crate::config::Address;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::region::LINK_USER;
-use crate::regions::control::answer::Request;
-use crate::regions::control::{operations, wait};
 
 pub use table::COMMANDS;
 

@@ -1,7 +1,7 @@
 //! `COTERIE.REGION STATUS`, which a node answers from memory, also without its cluster.
 
-use crate::executor::{CommandResult, Control};
-use crate::regions::summary::Summary;
+use coterie_executor::executor::{CommandResult, Control};
+use coterie_feeds::regions::summary::Summary;
 
 pub(super) fn status(call: &mut Control<'_, '_>) -> CommandResult {
     let node = call.node;

@@ -1,11 +1,12 @@
 //! Command table of regions.
 
-use crate::commands::coterie::table::{CHANGES, COTERIE};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Audit, Categories, CommandSpec, Databases, Flags, Handler, Secrets, block, command,
     container, integer, string, word,
 };
-use crate::regions::control::metadata::ADOPT;
+use coterie_feeds::regions::control::metadata::ADOPT;
+
+use crate::commands::coterie::table::{CHANGES, COTERIE};
 
 const CREDENTIALS: &[Argument] = &[string("username"), string("password")];
 const MESSAGE: Argument = string("message");

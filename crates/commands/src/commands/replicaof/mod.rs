@@ -6,20 +6,19 @@ mod table;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_config::config::Address;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, forward};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::following::{Ending, Plan};
+use coterie_feeds::redis_replication::inbound::apply::{check_empty, check_ordered, session};
+use coterie_feeds::redis_replication::inbound::lookout::Lookout;
+use coterie_feeds::redis_replication::inbound::plan::{self, OVERTAKEN};
+use coterie_feeds::redis_replication::inbound::trouble::{Trouble, shown};
+use coterie_feeds::redis_replication::inbound::upkeep::is_runner_lost;
 use coterie_protocol::OwnedRequest;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-
-use crate::config::Address;
-use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::following::{Ending, Plan};
-use crate::redis_replication::inbound::apply::{check_empty, check_ordered, session};
-use crate::redis_replication::inbound::lookout::Lookout;
-use crate::redis_replication::inbound::plan::{self, OVERTAKEN};
-use crate::redis_replication::inbound::trouble::{Trouble, shown};
-use crate::redis_replication::inbound::upkeep::is_runner_lost;
 
 pub use table::COMMANDS;
 
@@ -96,7 +95,7 @@ fn refusal(trouble: Trouble) -> CommandError {
 async fn end(node: &Arc<Node>, is_forced: bool, is_forwarded: bool) -> CommandResult {
     if node.agreed.is_begun() {
         // A node that has not learned of the plan yet would report a switch that never was.
-        crate::executor::consensus::catch_up(node).await?;
+        coterie_executor::executor::consensus::catch_up(node).await?;
     }
     let Some(plan) = node.following.plan() else {
         return Ok(());

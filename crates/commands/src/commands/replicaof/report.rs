@@ -1,12 +1,14 @@
 //! Tells `INFO`, `ROLE` and the console whom a node follows, and how far behind it is.
 
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::following::{
+    LinkProgress, LinkState, Plan, Progress, Stage, lag_bytes,
+};
+use coterie_feeds::redis_replication::inbound::upkeep::is_runner_lost;
 use coterie_protocol::ReplyWriter;
 
 use crate::commands::report::{Field, Value, human_bytes};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::following::{LinkProgress, LinkState, Plan, Progress, Stage, lag_bytes};
-use crate::redis_replication::inbound::upkeep::is_runner_lost;
 
 /// The state of following, over all links.
 pub struct Summary {

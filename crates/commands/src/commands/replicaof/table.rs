@@ -1,10 +1,10 @@
 //! Command table of `REPLICAOF`, and of what the nodes of a following cluster ask each other.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Audit, CommandSpec, Databases, Flags, Handler, KEY, KeyFlags, KeySpec, Secrets, command,
     integer, string, word,
 };
-use crate::redis_replication::inbound::{NEWS, WHOLE, across, upkeep};
+use coterie_feeds::redis_replication::inbound::{NEWS, WHOLE, across, upkeep};
 
 /// Common properties of these commands.
 const SERVER: CommandSpec = CommandSpec::NEW.flags(&[Flags::NOSCRIPT]).group("server");

@@ -3,12 +3,13 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_config::acl::log::Reason;
+use coterie_executor::executor::table;
+use coterie_executor::node::Node;
+use coterie_executor::node::pubsub::Topic;
+
 use super::totals::Totals;
 use super::value::{Field, Value};
-use crate::acl::log::Reason;
-use crate::executor::table;
-use crate::node::Node;
-use crate::node::pubsub::Topic;
 
 pub(super) fn stats(node: &Node, totals: &Totals) -> Vec<Field> {
     let statistics = &node.statistics;

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::node::Node;
+
 use super::value::{Field, Value};
-use crate::node::Node;
 
 /// Returns the fields of `INFO server` about them; none without TLS.
 pub(super) fn fields(node: &Node) -> Vec<Field> {

@@ -1,7 +1,8 @@
 //! Connections and their buffers.
 
+use coterie_executor::node::Node;
+
 use super::value::{Field, Value};
-use crate::node::Node;
 
 /// Totals over all connections.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::executor::table;
+use coterie_executor::node::Node;
+
 use super::value::{Field, Value};
-use crate::executor::table;
-use crate::node::Node;
 
 /// Returns the counters of each command that was used.
 pub(super) fn counters(node: &Node) -> Vec<Field> {

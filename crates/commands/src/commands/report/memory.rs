@@ -1,14 +1,16 @@
 //! Use of memory.
 
 use coterie_base::working_memory::{Consumer, MemoryPool};
+use coterie_executor::node::Node;
+use coterie_executor::node::memory::{
+    ProcessMemory, allocator_name, has_statistics, total_system_bytes,
+};
+use coterie_store::store::View;
 
 use super::clients::Buffers;
 use super::scripts::scripts;
 use super::totals::Totals;
 use super::value::{Field, Value};
-use crate::node::Node;
-use crate::node::memory::{ProcessMemory, allocator_name, has_statistics, total_system_bytes};
-use crate::store::View;
 
 /// Use of memory in bytes, for `INFO memory` and the `MEMORY` commands.
 #[derive(Clone, Debug)]

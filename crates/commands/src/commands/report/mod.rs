@@ -23,11 +23,11 @@ pub use value::{Field, Section, Value, human_bytes, render};
 
 use std::cell::OnceCell;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::ports::PortKind;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{Partition, View};
 
-use crate::node::Node;
-use crate::node::ports::PortKind;
-use crate::store::{Partition, View};
 use totals::Totals;
 
 /// Topic of a report: one section of `INFO`.

@@ -4,13 +4,14 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_disk::wal::LogStatus;
+use coterie_engine::engine::CheckpointStatus;
+use coterie_executor::node::{Node, last_backup};
+use coterie_feeds::redis_replication::outbound::save;
+use coterie_store::store::View;
+
 use super::totals::Totals;
 use super::value::{Field, Value};
-use crate::engine::CheckpointStatus;
-use crate::node::{Node, last_backup};
-use crate::redis_replication::outbound::save;
-use crate::store::View;
-use crate::wal::LogStatus;
 
 pub(super) fn persistence(node: &Node, data: &dyn View) -> Vec<Field> {
     let status = node.engine.checkpoints().status();

@@ -1,7 +1,8 @@
 //! Processor time of the process.
 
+use coterie_base::system::processor::Times;
+
 use super::value::{Field, Value};
-use crate::system::processor::Times;
 
 pub(super) fn cpu() -> Vec<Field> {
     let (process, main) = (Times::of_process(), Times::of_main_thread());

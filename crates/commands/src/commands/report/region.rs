@@ -1,8 +1,9 @@
 //! The fields of `INFO replication` about the link to another region.
 
+use coterie_executor::node::Node;
+use coterie_feeds::regions::summary::Summary;
+
 use super::{Field, Value};
-use crate::node::Node;
-use crate::regions::summary::Summary;
 
 pub(super) fn fields(node: &Node) -> Vec<Field> {
     let (summary, stream) = (Summary::of(node), node.region_link.status());

@@ -1,8 +1,9 @@
 //! Number of scripts and functions, and their memory.
 
+use coterie_executor::node::Node;
+use coterie_lua::lua::interpreter_bytes;
+
 use super::value::{Field, Value, human_bytes};
-use crate::lua::interpreter_bytes;
-use crate::node::Node;
 
 pub(super) fn scripts(node: &Node) -> Vec<Field> {
     let (known, text_bytes) = node.scripts.usage();

@@ -2,17 +2,18 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::version;
+use coterie_config::config::Config;
+use coterie_config::service::is_supervised;
+use coterie_executor::executor::readiness::obstacles_line;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{ClusterView, is_cluster, is_member};
+use coterie_executor::node::ports::PortKind;
+use coterie_store::store::access;
+
 use super::value::{Field, Value};
 use crate::commands::cluster::summary;
 use crate::commands::sentinel::replica::{ReplicaRole, has_one_master};
-use crate::config::Config;
-use crate::executor::readiness::obstacles_line;
-use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, is_cluster, is_member};
-use crate::node::ports::PortKind;
-use crate::service::is_supervised;
-use crate::store::access;
-use crate::version;
 
 fn supervisor(config: &Config) -> &'static str {
     if is_supervised(config) {
@@ -48,7 +49,10 @@ pub(super) fn server(node: &Node) -> Vec<Field> {
         Field::new("os", Value::text(operating_system())),
         Field::new("arch_bits", Value::count(usize::BITS)),
         Field::new("monotonic_clock", Value::text("POSIX clock_gettime")),
-        Field::new("multiplexing_api", Value::text(crate::system::EVENT_API)),
+        Field::new(
+            "multiplexing_api",
+            Value::text(coterie_base::system::EVENT_API),
+        ),
         Field::new("process_id", Value::count(std::process::id())),
         Field::new("process_supervised", Value::text(supervisor(&config))),
         Field::new("run_id", Value::text(&*node.run_id)),

@@ -1,9 +1,10 @@
 //! The `Tier` section: values on disk, and values that are compressed in memory.
 
+use coterie_executor::node::Node;
+use coterie_store::store::View;
+use coterie_store::store::cold::ColdTotals;
+
 use super::{Field, Value};
-use crate::node::Node;
-use crate::store::View;
-use crate::store::cold::ColdTotals;
 
 /// Returns the section's fields.
 pub fn tier(node: &Node, data: &dyn View) -> Vec<Field> {

@@ -3,12 +3,12 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::own_share;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{Keyspace, Partition, View};
 
 use super::value::{Field, Value};
-use crate::node::Node;
-use crate::node::cluster_view::own_share;
-use crate::store::{Keyspace, Partition, View};
 
 /// Number of keys sampled to estimate the mean time until expiry. Each partition gives at least one.
 const TTL_SAMPLES: usize = 64;

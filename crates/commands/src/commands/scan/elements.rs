@@ -1,14 +1,14 @@
 //! `HSCAN`, `SSCAN`, `ZSCAN`: return the elements of a collection, a few with each call.
 
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_executor::node::Node;
+use coterie_executor::node::reply_memory::ReplyMemory;
+use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::{ReplyWriter, Request};
+use coterie_store::store::{Kind, POSITION_BITS};
 
 use super::ScanOptions;
-use crate::executor::offload::Haste;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::node::Node;
-use crate::node::reply_memory::ReplyMemory;
-use crate::store::{Kind, POSITION_BITS};
-use coterie_protocol::text::glob::{self, Case};
 
 /// Bits of a cursor that are used. Even a cursor that no call has returned is a valid position.
 const CURSOR_MASK: u64 = (1 << POSITION_BITS) - 1;

@@ -1,10 +1,9 @@
 //! Options of `SCAN`, `HSCAN`, `SSCAN` and `ZSCAN`.
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
-
-use crate::executor::CommandError;
-use crate::store::Kind;
+use coterie_store::store::Kind;
 
 /// Number of elements that one call visits without `COUNT`.
 const DEFAULT_COUNT: usize = 10;

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::call::at_once;
+use coterie_executor::executor::forward::scatter::{self, Share};
+use coterie_executor::executor::reply::encoded;
+use coterie_executor::executor::session::Origin;
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, RespVersion};
+use coterie_store::store::View;
 use futures_util::future::join_all;
 
 use super::walk::{Cursor, Turn, Walk};
 use super::{SLICE, answer, asked, keys_in, leased};
-use crate::executor::call::at_once;
-use crate::executor::forward::scatter::{self, Share};
-use crate::executor::reply::encoded;
-use crate::executor::session::Origin;
-use crate::executor::{CommandError, Control, Deferred};
-use crate::node::Node;
-use crate::store::View;
 
 /// Number of random keys that may turn out to be expired before `RANDOMKEY` searches for any live key.
 const RANDOM_TRIES: usize = 100;

@@ -1,10 +1,11 @@
 //! Command table of the commands on the whole keyspace.
 
-use super::random::randomkey;
-use super::{dbsize, keys, scan};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, Locks, command, integer, pattern, string,
 };
+
+use super::random::randomkey;
+use super::{dbsize, keys, scan};
 
 /// Common properties of the commands on all keys.
 const KEYSPACE: CommandSpec = CommandSpec::NEW

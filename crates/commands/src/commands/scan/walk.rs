@@ -4,12 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId};
-
-use crate::executor::{CommandError, Control};
-use crate::node::Node;
-use crate::store::{Entry, POSITION_BITS, View};
+use coterie_store::store::{Entry, POSITION_BITS, View};
 
 /// Time that a scan runs before it yields to other tasks on its thread.
 const WORK: Duration = Duration::from_micros(300);

@@ -1,13 +1,13 @@
 //! Declarations of scripts: the flags in the first line of a text, `#!lua flags=no-writes,allow-oom`, or those of a
 //! function.
 
-use crate::executor::admission::resources::script_needs_memory;
-use crate::executor::{CommandError, CommandResult};
-use crate::lua::Digest;
-use crate::lua::functions::{FLAGS, FunctionFlags};
-use crate::node::Node;
-use crate::node::cluster_view::poses_as_standalone;
-use crate::text::split_quoted;
+use coterie_base::text::split_quoted;
+use coterie_executor::executor::admission::resources::script_needs_memory;
+use coterie_executor::executor::{CommandError, CommandResult};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::poses_as_standalone;
+use coterie_lua::lua::Digest;
+use coterie_lua::lua::functions::{FLAGS, FunctionFlags};
 
 /// Declared flags; `None` for a script without a declaration, which may do anything.
 pub type Declared = Option<FunctionFlags>;

@@ -4,17 +4,17 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::wal::NoRoom;
+use coterie_executor::executor::CommandError;
+use coterie_executor::executor::admission::{Source, permissions};
+use coterie_executor::executor::local::transaction::Unit;
+use coterie_executor::executor::spec::{Flags, Handler};
+use coterie_executor::executor::table::{self, Command};
+use coterie_lua::lua::functions::FunctionFlags;
+use coterie_lua::lua::{Host, LogLevel, MayGoOn};
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 
 use super::declaration::Declared;
-use crate::executor::CommandError;
-use crate::executor::admission::{Source, permissions};
-use crate::executor::local::transaction::Unit;
-use crate::executor::spec::{Flags, Handler};
-use crate::executor::table::{self, Command};
-use crate::lua::functions::FunctionFlags;
-use crate::lua::{Host, LogLevel, MayGoOn};
-use crate::wal::NoRoom;
 
 pub(super) const RESTARTED: &str = "ERR the script is being restarted";
 

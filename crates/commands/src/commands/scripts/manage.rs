@@ -1,11 +1,12 @@
 //! `SCRIPT`: manages the scripts that are stored by their digest.
 
+use coterie_executor::executor::reply::{OK, encoded};
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, forward};
+use coterie_lua::lua::{Digest, digest_of};
+use coterie_protocol::OwnedRequest;
+
 use super::run::compile;
 use crate::commands::help;
-use crate::executor::reply::{OK, encoded};
-use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
-use crate::lua::{Digest, digest_of};
-use coterie_protocol::OwnedRequest;
 
 /// `SCRIPT LOAD`: stores a script on every node of a cluster.
 pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {

@@ -12,9 +12,8 @@ pub use manage::kill;
 pub use run::{checked_count, run_in, with_interpreter};
 pub use table::COMMANDS;
 
+use coterie_executor::executor::spec::Positions;
 use coterie_protocol::Request;
-
-use crate::executor::spec::Positions;
 
 /// Returns the positions of a script's keys, which follow their number, the second argument.
 pub fn keys_of_script(request: Request<'_>) -> Positions {

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use coterie_executor::executor::forward::scripts::NO_SCRIPT;
+use coterie_executor::executor::local::transaction::Unit;
+use coterie_executor::executor::{CommandError, reply_limit, table};
+use coterie_executor::node::Node;
+use coterie_executor::node::reply_memory::ReplyMemory;
+use coterie_lua::lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
 use smallvec::SmallVec;
 
 use super::declaration::{Declared, admit, declared_by};
 use super::host::{IS_MOVING, RESTARTED, UnitHost};
-use crate::executor::forward::scripts::NO_SCRIPT;
-use crate::executor::local::transaction::Unit;
-use crate::executor::{CommandError, reply_limit, table};
-use crate::lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
-use crate::node::Node;
-use crate::node::reply_memory::ReplyMemory;
 
 thread_local! {
     /// Interpreter of this thread, unless it is in use.

@@ -1,10 +1,11 @@
 //! Table of the script commands.
 
-use super::{declaration, keys_of_script, manage, run};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Precedes,
     command, container, integer, one_of, string, word,
 };
+
+use super::{declaration, keys_of_script, manage, run};
 
 /// Note for the keys of `EVAL`.
 const NOTE: &str =

@@ -8,9 +8,10 @@ mod roles;
 mod switch;
 mod table;
 
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::cluster_view::{ClusterView, REMOVED};
-use crate::node::endpoints::Endpoints;
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::cluster_view::{ClusterView, REMOVED};
+use coterie_executor::node::endpoints::Endpoints;
+
 use roles::{Instance, Roles};
 
 pub use switch::announce_masters;

@@ -1,8 +1,9 @@
 //! `sentinel-port`: how a node describes itself there.
 
+use coterie_executor::executor::Control;
+
 use super::look;
 use crate::commands::report::{self, Field, Section, Topic, Value};
-use crate::executor::Control;
 
 /// Writes the reply to `ROLE`.
 pub fn role(call: &mut Control<'_, '_>) {

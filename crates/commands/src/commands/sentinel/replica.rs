@@ -1,15 +1,15 @@
 //! When a node reports the role of a replica although it follows no Redis: clients of Sentinel and load balancers
 //! choose a node by its role.
 
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::node::ports::PortKind;
 use coterie_protocol::ReplyWriter;
 
 use super::roles::{Instance, Roles};
 use crate::commands::report::{Field, Value};
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::node::cluster_view::ClusterView;
-use crate::node::endpoints::Endpoints;
-use crate::node::ports::PortKind;
 
 /// Returns whether only the node that `SENTINEL` names is a master. For cluster clients, every node must be one.
 pub fn has_one_master(node: &Node) -> bool {

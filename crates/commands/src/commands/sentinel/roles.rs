@@ -1,10 +1,9 @@
 //! Which member clients of Sentinel take for the master, and which for its replicas.
 
+use coterie_cluster::topology::MemberState;
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::NodeId;
-
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
-use crate::topology::MemberState;
 
 /// A member, as clients of Sentinel see it.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::node::ports::PortKind;
+
 use super::roles::{Instance, Roles};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::endpoints::Endpoints;
-use crate::node::ports::PortKind;
 
 /// Time from one look at the members to the next; short beside the time that it takes to find one dead.
 /// It is a multiple of the thread's other ticks, and so causes no wake-up of its own.
@@ -27,7 +28,7 @@ pub async fn announce_masters(node: Arc<Node>) {
     let mut known = kinds.map(|kind| (kind, roles(&node, &ClusterView::of(&node), kind)));
     loop {
         let is_heard = node.pubsub.is_listened_to();
-        crate::clock::next_tick(if is_heard { INTERVAL } else { UNHEARD_INTERVAL }).await;
+        coterie_base::clock::next_tick(if is_heard { INTERVAL } else { UNHEARD_INTERVAL }).await;
         if node.others().is_none() {
             continue;
         }

@@ -1,6 +1,6 @@
 //! Table of the subcommands of `SENTINEL`.
 
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, Secrets, command, container, string,
 };
 

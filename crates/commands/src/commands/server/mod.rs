@@ -6,15 +6,15 @@ mod table;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_config::config::redis_files;
+use coterie_engine::engine::CheckpointError;
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
+use coterie_executor::node::checkpoints::start_checkpoint;
+use coterie_executor::node::monitor::Monitor;
+use coterie_feeds::redis_replication::outbound::save::{self, Claim};
 use coterie_protocol::text::parse_i64;
 
 use super::sentinel::replica::ReplicaRole;
-use crate::config::redis_files;
-use crate::engine::CheckpointError;
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
-use crate::node::checkpoints::start_checkpoint;
-use crate::node::monitor::Monitor;
-use crate::redis_replication::outbound::save::{self, Claim};
 use shutdown::shutdown;
 
 pub use table::COMMANDS;

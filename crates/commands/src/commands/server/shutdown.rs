@@ -1,9 +1,8 @@
 //! `SHUTDOWN`: stops the server.
 
+use coterie_executor::executor::{CommandError, Control, Deferred};
+use coterie_feeds::redis_replication::outbound::save::{self, Claim};
 use coterie_protocol::Request;
-
-use crate::executor::{CommandError, Control, Deferred};
-use crate::redis_replication::outbound::save::{self, Claim};
 
 /// Action that the options of `SHUTDOWN` ask for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

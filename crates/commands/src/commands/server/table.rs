@@ -1,10 +1,11 @@
 //! Command table of the server commands.
 
-use super::{background_save, last_save, lolwut, monitor, rewrite_log, role, save, shutdown, time};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Audit, Categories, CommandSpec, Databases, Flags, Handler, Secrets, command, integer, one_of,
     word,
 };
+
+use super::{background_save, last_save, lolwut, monitor, rewrite_log, role, save, shutdown, time};
 
 /// Common properties of the server commands.
 const SERVER: CommandSpec = CommandSpec::NEW.group("server");

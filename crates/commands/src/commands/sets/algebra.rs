@@ -1,17 +1,17 @@
 //! Intersections, unions and differences of sets.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{Kind, SetView, Text, Weighed};
 use hashbrown::HashSet;
 
 use crate::commands::value::set_of;
 use crate::commands::whole_values;
-use crate::executor::offload::{BULK_BYTES, Haste};
-use crate::executor::spec::Positions;
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::{Kind, SetView, Text, Weighed};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq)]

@@ -1,16 +1,16 @@
 //! Commands on members: `SADD`, `SREM`, `SISMEMBER`, `SSCAN` and similar ones.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, SetView};
 use hashbrown::HashSet;
 use smallvec::SmallVec;
 
 use super::{added, change, removed, set};
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_set, is_listpack_set, set_of};
-use crate::executor::offload::Haste;
-use crate::executor::{Call, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, SetView};
 
 /// `SADD`: adds members, and returns how many are new.
 pub fn sadd(call: &mut Call<'_, '_>) -> CommandResult {

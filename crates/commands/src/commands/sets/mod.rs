@@ -8,10 +8,11 @@ mod table;
 pub(crate) use algebra::{HASHED_BYTES, take_small};
 pub use table::COMMANDS;
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, SetView};
+
 use super::value::set_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::{Kind, SetView};
 
 /// Returns the set at the call's key and counts the access (LRU or LFU).
 fn set<'t>(call: &'t mut Call<'_, '_>) -> Result<Option<SetView<'t>>, CommandError> {

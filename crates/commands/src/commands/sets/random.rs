@@ -1,14 +1,14 @@
 //! Random members: `SPOP`, `SRANDMEMBER`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::working_memory::reserve_copies;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::effect::Effect;
 
 use super::{change, removed, set};
 use crate::commands::sampling::{Choice, Pair, answer, distinct};
 use crate::commands::value::set_of;
-use crate::executor::working_memory::reserve_copies;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// `SPOP`: removes and returns random members.
 pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,10 +1,11 @@
 //! Command table of the set commands.
 
-use super::{algebra, members, random};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Portable, command,
     integer, key, pattern, string,
 };
+
+use super::{algebra, members, random};
 
 const BY_SMALLEST: &str = "O(K*N) for K sets, of which the smallest has N members";
 const BY_TOTAL: &str = "O(N) for N members in all sets";

@@ -1,14 +1,15 @@
 //! `COMMANDLOG`: the slow log, and two like it for large requests and large replies.
 
-use super::{parse_count, write_newest};
-use crate::commands::help;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Databases, Flags, Handler, Secrets, command, container, integer, one_of,
     word,
 };
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::Node;
-use crate::node::slowlog::SlowLog;
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::Node;
+use coterie_executor::node::slowlog::SlowLog;
+
+use super::{parse_count, write_newest};
+use crate::commands::help;
 
 const TYPE: Argument = one_of(
     "type",

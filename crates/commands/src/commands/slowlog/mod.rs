@@ -3,12 +3,12 @@
 pub mod command_log;
 mod table;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control};
+use coterie_executor::node::slowlog::SlowLog;
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;
 
 use super::help;
-use crate::executor::{CommandError, CommandResult, Control};
-use crate::node::slowlog::SlowLog;
 
 pub use table::COMMANDS;
 

@@ -1,9 +1,10 @@
 //! Command table of `SLOWLOG`.
 
-use super::{get, help, len, reset};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     CommandSpec, Databases, Flags, Handler, Secrets, command, container, integer,
 };
+
+use super::{get, help, len, reset};
 
 /// Common properties of the subcommands of `SLOWLOG`.
 const SLOWLOG: CommandSpec = CommandSpec::NEW

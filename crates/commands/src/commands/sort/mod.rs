@@ -7,16 +7,16 @@ mod table;
 
 use std::collections::BTreeSet;
 
+use coterie_base::events::EventClasses;
+use coterie_engine::engine::Transaction;
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::working_memory::{WorkingSet, reserve};
+use coterie_executor::executor::{Call, CommandError, CommandResult, reply_limit};
 use coterie_protocol::{DatabaseId, Request};
+use coterie_store::store::effect::Kind;
+use coterie_store::store::{Entry, Position, Text};
 
 use super::whole_values;
-use crate::engine::Transaction;
-use crate::executor::spec::Positions;
-use crate::executor::working_memory::{WorkingSet, reserve};
-use crate::executor::{Call, CommandError, CommandResult, reply_limit};
-use crate::store::effect::Kind;
-use crate::store::events::EventClasses;
-use crate::store::{Entry, Position, Text};
 use options::Options;
 use order::{Weighed, Weight};
 

@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
 use super::pattern::stays_in_slot;
-use crate::executor::CommandError;
 
 /// Parsed options of `SORT`.
 #[derive(Default)]

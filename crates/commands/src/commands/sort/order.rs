@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use coterie_protocol::text::parse_f64;
+use coterie_store::store::Text;
 
 use super::options::Options;
-use crate::store::Text;
 
 /// Ranges with fewer elements are sorted by insertion.
 const FEW: usize = 7;
@@ -217,8 +217,9 @@ fn median<T>(items: &[T], compare: &impl Fn(&T, &T) -> Ordering, [a, b, c]: [usi
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use coterie_engine::engine::Transaction;
 use coterie_protocol::{DatabaseId, Slot};
-
-use crate::engine::Transaction;
-use crate::store::effect::Kind;
-use crate::store::{Entry, Text};
+use coterie_store::store::effect::Kind;
+use coterie_store::store::{Entry, Text};
 
 /// Returns whether all keys that a pattern can name are in the slot of a key: it has the same hash tag before its `*`.
 pub fn stays_in_slot(pattern: &[u8], key: &[u8]) -> bool {

@@ -1,10 +1,11 @@
 //! Command table of `SORT` and `SORT_RO`.
 
-use super::{keys_of_sort, reads_other_keys, sort, sort_ro};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Locks, block,
     command, integer, key, one_of, pattern, word,
 };
+
+use super::{keys_of_sort, reads_other_keys, sort, sort_ro};
 
 const COMPLEXITY: &str = "O(N log N) for N elements";
 

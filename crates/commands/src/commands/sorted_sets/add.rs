@@ -1,15 +1,15 @@
 //! Adding members and changing scores: `ZADD`, `ZINCRBY`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_f64;
+use coterie_store::store::Score;
+use coterie_store::store::effect::Effect;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use super::{Packing, change, scored, sorted_set};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Score;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// Options of `ZADD`.
 #[derive(Clone, Copy, Default, Debug)]

@@ -2,16 +2,16 @@
 
 use std::ops::Range;
 
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Haste};
 use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
+use coterie_store::store::{Entry, Kind, SetView, SortedSetView, Text, Weighed};
 use hashbrown::{HashMap, HashSet};
 
 use super::{Form, Scored, borrowed, copies, replace};
 use crate::commands::sets::{HASHED_BYTES, take_small};
-use crate::executor::spec::Positions;
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult, Haste};
-use crate::store::{Entry, Kind, SetView, SortedSetView, Text, Weighed};
 
 /// Set operation on the source keys.
 #[derive(Clone, Copy, PartialEq, Eq)]

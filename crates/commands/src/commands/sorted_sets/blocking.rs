@@ -1,13 +1,13 @@
 //! Sorted set commands that can wait for a member: `BZPOPMIN`, `BZPOPMAX`, `BZMPOP`.
 
+use coterie_executor::executor::blocking::Wait;
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::{Call, CommandResult};
 use coterie_protocol::Request;
+use coterie_store::store::Kind;
 
 use super::pop::{End, Many, first_sorted_set, pop};
 use crate::commands::timeout::timeout;
-use crate::executor::blocking::Wait;
-use crate::executor::spec::Positions;
-use crate::executor::{Call, CommandResult};
-use crate::store::Kind;
 
 /// `BZPOPMIN`: like `ZPOPMIN` on the first sorted set that exists; waits if there is none.
 pub fn bzpopmin(call: &mut Call<'_, '_>) -> CommandResult {

@@ -2,10 +2,9 @@
 
 use std::ops::{Bound, Range};
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::text::{parse_f64, parse_i64};
-
-use crate::executor::CommandError;
-use crate::store::{SortedSetView, Text};
+use coterie_store::store::{SortedSetView, Text};
 
 /// What a range is bounded by.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

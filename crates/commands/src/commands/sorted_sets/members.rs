@@ -1,15 +1,15 @@
 //! Commands on members: scores, ranks, removal and `ZSCAN`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::{DoubleFormat, format_double};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, SortedSetView};
 use hashbrown::HashSet;
 
 use super::{change, removed, sorted_set};
 use crate::commands::scan::{element_cursor, elements};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, SortedSetView};
 
 /// `ZREM`: removes members, and returns how many existed.
 pub fn zrem(call: &mut Call<'_, '_>) -> CommandResult {

@@ -17,14 +17,15 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 pub use add::{Options, add, has_no_options};
 pub use table::{ALGEBRA_COMMANDS, BLOCKING_COMMANDS, MEMBER_COMMANDS, RANGE_COMMANDS};
 
+use coterie_base::events::EventClasses;
+use coterie_config::config::Config;
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, Score, SortedSetView, Text};
+
 use super::value::{is_compact_sorted_set, sorted_set_of};
 use super::whole_values;
-use crate::config::Config;
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, Score, SortedSetView, Text};
 
 /// A member and its score.
 pub type Scored = (Vec<u8>, f64);

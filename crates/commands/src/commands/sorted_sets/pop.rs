@@ -2,18 +2,18 @@
 
 use std::ops::Range;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::working_memory::{check_reply, reserve_copies};
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::{DoubleFormat, parse_i64};
 use coterie_protocol::{ReplyWriter, Request};
+use coterie_store::store::Text;
+use coterie_store::store::effect::Effect;
 use smallvec::SmallVec;
 
 use super::{Form, Scored, borrowed, change, removed};
 use crate::commands::value::sorted_set_of;
-use crate::executor::spec::Positions;
-use crate::executor::working_memory::{check_reply, reserve_copies};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Text;
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// End of the sorted set from which members are popped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,11 +1,11 @@
 //! `ZRANDMEMBER`: members taken at random.
 
+use coterie_executor::executor::{Call, CommandResult};
 use coterie_protocol::text::DoubleFormat::Shortest;
+use coterie_store::store::Score;
 
 use crate::commands::sampling::{Choice, answer};
 use crate::commands::value::sorted_set_of;
-use crate::executor::{Call, CommandResult};
-use crate::store::Score;
 
 /// `ZRANDMEMBER`: returns random members, with their scores on request.
 pub fn zrandmember(call: &mut Call<'_, '_>) -> CommandResult {

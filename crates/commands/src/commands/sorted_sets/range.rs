@@ -2,15 +2,15 @@
 
 use std::ops::Range;
 
+use coterie_executor::executor::working_memory::WorkingSet;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::SortedSetView;
 
 use super::bounds::{By, Span};
 use super::{Form, copies, replace};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::executor::working_memory::WorkingSet;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::SortedSetView;
 
 /// Options that a command's name implies. `None` means that the option can be given.
 #[derive(Clone, Copy)]

@@ -1,12 +1,13 @@
 //! Counting and removing the members in a range: `ZCOUNT`, `ZLEXCOUNT`, `ZREMRANGEBYRANK` and similar commands.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, Score, SortedSetView};
+
 use super::bounds::{By, Span};
 use super::{change, removed};
 use crate::commands::value::{is_compact_sorted_set, sorted_set_of};
-use crate::executor::{Call, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, Score, SortedSetView};
 
 /// `ZCOUNT`: counts the members in a range of scores.
 pub fn zcount(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,6 +1,10 @@
 //! `XADD`: adding entries.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Kind, StreamId, StreamView, encode_fields};
 
 use super::change::Change;
 use super::id::GivenId;
@@ -10,10 +14,6 @@ use super::reply::write_id;
 use super::stream;
 use super::trim::Options;
 use super::whole::Whole;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
-use crate::store::{Kind, StreamId, StreamView, encode_fields};
 
 /// Maximum total size of an entry's fields and values in bytes.
 const ENTRY_BYTES_MAX: usize = 1 << 30;

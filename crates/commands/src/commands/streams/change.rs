@@ -1,11 +1,10 @@
 //! Changes to a stream, which are applied together.
 
 use coterie_base::working_memory::{Overdraft, SMALL_BYTES};
-
-use crate::executor::{Call, CommandResult};
-use crate::node::Node;
-use crate::store::effect::Effect;
-use crate::store::{
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_executor::node::Node;
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{
     Attribute, ConsumerState, GroupState, Idempotence, Kind, PendingState, StreamId, StreamMark,
 };
 

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use coterie_executor::executor::cold::shelves::Loader;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Haste};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
+use coterie_store::store::{Fields, Group, PendingState, StreamId, StreamView};
 
 use super::change::Change;
 use super::consumer::{Attempt, Received};
@@ -11,9 +14,6 @@ use super::id::{first_of_range, id};
 use super::release::delivered_again;
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
-use crate::executor::cold::shelves::Loader;
-use crate::executor::{Call, CommandError, CommandResult, Haste};
-use crate::store::{Fields, Group, PendingState, StreamId, StreamView};
 
 /// Number of pending entries that `XAUTOCLAIM` examines for each one that it may return.
 const ATTEMPTS: usize = 10;

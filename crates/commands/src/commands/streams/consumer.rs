@@ -1,10 +1,11 @@
 //! Records that a consumer has tried to read or claim entries, which creates it if it is missing.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_store::store::{Consumer, ConsumerState, Group};
+
 use super::change::Change;
 use super::release::seen_consumer;
-use crate::executor::{Call, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::{Consumer, ConsumerState, Group};
 
 /// Least time between two records of attempts that find nothing, so that a tight polling loop does not fill the log.
 const POLLS_APART_MS: u64 = 100;

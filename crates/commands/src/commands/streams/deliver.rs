@@ -4,7 +4,14 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use coterie_base::working_memory::SMALL_BYTES;
+use coterie_executor::executor::blocking::Patience;
+use coterie_executor::executor::cold::shelves::{Direction, Loader};
+use coterie_executor::executor::working_memory::check_reply;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Haste, reply_limit};
 use coterie_protocol::ReplyWriter;
+use coterie_store::store::{
+    Group, Kind, Pending, PendingState, Shelved, StreamId, StreamView, Weighed,
+};
 
 use super::change::Change;
 use super::consumer::{Attempt, Received};
@@ -15,13 +22,6 @@ use super::release::{delivered_again, is_held};
 use super::reply::{write_claimed, write_entry, write_id};
 use super::{no_group, stream};
 use crate::commands::value::stream_of;
-use crate::executor::blocking::Patience;
-use crate::executor::cold::shelves::{Direction, Loader};
-use crate::executor::reply_limit;
-use crate::executor::working_memory::check_reply;
-use crate::executor::{Call, CommandError, CommandResult, Haste};
-use crate::store::Weighed;
-use crate::store::{Group, Kind, Pending, PendingState, Shelved, StreamId, StreamView};
 
 /// Bytes that the id and the headers of an entry take in a reply, roughly.
 const ENTRY_BYTES: usize = 64;

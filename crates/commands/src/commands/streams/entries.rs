@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::cold::shelves::Direction;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_store::store::{StreamId, StreamView};
+
 use super::change::Change;
 use super::id::{between, first_of_range, id, last_of_range};
 use super::reply::write_entries;
 use super::{integer, stream};
-use crate::executor::cold::shelves::Direction;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::{StreamId, StreamView};
 
 /// `XLEN`: returns the number of entries.
 pub fn xlen(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,14 +1,17 @@
 //! `XGROUP`: creates, changes and removes consumer groups and their consumers.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult, Control};
+use coterie_executor::node::Node;
+use coterie_store::store::{
+    Attribute, ConsumerState, GroupState, StreamId, StreamMark, StreamView,
+};
+
 use super::change::Change;
 use super::id::{id, id_or_end};
 use super::release::{is_held, seen_consumer};
 use super::{c_text, integer, no_group_of_key, stream};
 use crate::commands::help::{help, wrong_subcommand};
-use crate::executor::{Call, CommandError, CommandResult, Control};
-use crate::node::Node;
-use crate::store::events::EventClasses;
-use crate::store::{Attribute, ConsumerState, GroupState, StreamId, StreamMark, StreamView};
 
 const HELP: &[&str] = &[
     "CREATE <key> <groupname> <id|$> [option]",

@@ -1,11 +1,12 @@
 //! Command table of `XGROUP` and `XINFO`.
 
-use super::table::STREAM;
-use super::{group, info};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, container,
     integer, one_of, string, word,
 };
+
+use super::table::STREAM;
+use super::{group, info};
 
 const GROUP: Argument = string("groupname");
 const CONSUMER: Argument = string("consumername");

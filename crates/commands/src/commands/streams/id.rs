@@ -2,11 +2,11 @@
 
 use std::ops::Bound;
 
+use coterie_executor::executor::CommandError;
 use coterie_protocol::text::parse_u64_lenient;
+use coterie_store::store::StreamId;
 
 use super::c_text;
-use crate::executor::CommandError;
-use crate::store::StreamId;
 
 /// Maximum length of an id in bytes; longer ones are rejected.
 const ID_BYTES_MAX: usize = 127;

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_executor::node::Node;
 use coterie_protocol::{ReplyWriter, Request};
+use coterie_store::store::{Idempotence, Producers, Receipts, StreamId, StreamView};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::change::Change;
 use super::id::id;
 use super::{integer, stream};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::node::Node;
-use crate::store::{Idempotence, Producers, Receipts, StreamId, StreamView};
 
 const SECONDS_MAX: u64 = 86_400;
 const RECEIPTS_MAX: u64 = 10_000;

@@ -1,16 +1,16 @@
 //! `XINFO`: describes streams, consumer groups and their consumers.
 
+use coterie_engine::engine::Transaction;
+use coterie_executor::executor::cold::shelves::{Direction, Loader};
+use coterie_executor::executor::{Call, CommandError, CommandResult, Control};
+use coterie_lua::lua::RedisVersion;
 use coterie_protocol::{DatabaseId, ReplyWriter};
+use coterie_store::store::{Consumer, Group, Idempotence, StreamView};
 
 use super::progress::Progress;
 use super::reply::{write_entries, write_entry, write_id};
 use super::{idempotence, integer, no_group_of_key, release, stream};
 use crate::commands::help::{help, wrong_subcommand};
-use crate::engine::Transaction;
-use crate::executor::cold::shelves::{Direction, Loader};
-use crate::executor::{Call, CommandError, CommandResult, Control};
-use crate::lua::RedisVersion;
-use crate::store::{Consumer, Group, Idempotence, StreamView};
 
 const HELP: &[&str] = &[
     "CONSUMERS <key> <groupname>",

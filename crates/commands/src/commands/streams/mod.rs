@@ -30,13 +30,13 @@ pub use table::COMMANDS;
 pub use upkeep_table::COMMANDS as UPKEEP_COMMANDS;
 pub(super) use waiting::has_reply;
 
+use coterie_engine::engine::Transaction;
+use coterie_executor::executor::{Call, CommandError};
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{Group, StreamView};
 
 use super::value::stream_of;
-use crate::engine::Transaction;
-use crate::executor::{Call, CommandError};
-use crate::store::{Group, StreamView};
 
 /// Returns the stream at a key and counts the access (LRU or LFU).
 fn stream<'t>(

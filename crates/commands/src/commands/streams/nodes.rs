@@ -5,10 +5,11 @@
 
 use std::cell::RefCell;
 
+use coterie_config::config::Config;
+use coterie_store::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
+use coterie_store::store::{Fields, StreamId, encode_fields};
+
 use super::whole::Whole;
-use crate::config::Config;
-use crate::rdb::{listpack_bytes, listpack_bytes_of_number as bytes_of};
-use crate::store::{Fields, StreamId, encode_fields};
 
 /// Maximum size of a node in bytes, whatever the settings say.
 const BYTES_MAX: u64 = 1 << 30;

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use coterie_executor::executor::{Call, CommandError, CommandResult, Haste};
 use coterie_protocol::ReplyWriter;
+use coterie_store::store::{Group, StreamId};
 
 use super::change::Change;
 use super::id::{between, first_of_range, id, last_of_range};
 use super::release::{consumers, is_released};
 use super::reply::write_id;
 use super::{group, integer, stream};
-use crate::executor::{Call, CommandError, CommandResult, Haste};
-use crate::store::{Group, StreamId};
 
 /// `XACK`: acknowledges entries, which are then no longer pending.
 pub fn xack(call: &mut Call<'_, '_>) -> CommandResult {

@@ -3,7 +3,7 @@
 //! Entries are numbered in the order in which they were added. The numbers are not stored: they follow from the number
 //! of entries ever added and the present length, provided that nothing was deleted in between.
 
-use crate::store::{GroupState, StreamId, StreamMark, StreamView};
+use coterie_store::store::{GroupState, StreamId, StreamMark, StreamView};
 
 /// Facts about the present and the deleted entries of a stream.
 pub struct Progress {

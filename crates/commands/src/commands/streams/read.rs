@@ -3,19 +3,19 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use coterie_executor::executor::blocking::{Patience, Wait};
+use coterie_executor::executor::cold::shelves::Direction;
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, Request};
+use coterie_store::store::{Kind, StreamId, StreamView};
 
 use super::id::id;
 use super::reply::{write_entries, write_streams};
 use super::stream;
 use crate::commands::timeout::milliseconds;
 use crate::commands::value::stream_of;
-use crate::executor::blocking::{Patience, Wait};
-use crate::executor::cold::shelves::Direction;
-use crate::executor::spec::Positions;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::{Kind, StreamId, StreamView};
 
 /// Maximum number of entries per stream that Redis 7.0 returns after a wait, if `COUNT` is not given.
 const COUNT_AFTER_WAITING: usize = 1000;

@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{StreamId, StreamView};
 
 use super::change::Change;
 use super::id::id;
 use super::stream;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::{StreamId, StreamView};
 
 const NOT_FOUND: i64 = -1;
 const DELETED: i64 = 1;

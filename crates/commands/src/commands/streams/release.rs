@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{Consumer, ConsumerState, Group, Pending, PendingState, StreamId};
 
 use super::change::Change;
 use super::group;
 use super::id::id;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::{Consumer, ConsumerState, Group, Pending, PendingState, StreamId};
 
 const NOBODY: &[u8] = b"";
 /// Number of deliveries of an entry that has failed for good. Counting stops there.

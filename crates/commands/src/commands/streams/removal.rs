@@ -1,14 +1,15 @@
 //! The entries that trimming removes from a stream, with regard to its consumer groups.
 
+use coterie_config::config::Config;
+use coterie_executor::executor::cold::shelves::Direction;
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{CommandError, CommandResult};
+use coterie_store::store::{Shelved, StreamId, StreamView};
+
 use super::change::Change;
 use super::references::{References, is_needed};
 use super::trim::{Keep, Trim};
 use super::whole::Whole;
-use crate::config::Config;
-use crate::executor::cold::shelves::Direction;
-use crate::executor::offload::Haste;
-use crate::executor::{CommandError, CommandResult};
-use crate::store::{Shelved, StreamId, StreamView};
 
 /// Entries to remove.
 #[derive(Default)]

@@ -2,12 +2,11 @@
 
 use std::ops::Range;
 
+use coterie_executor::executor::CommandResult;
+use coterie_executor::executor::cold::shelves::{Direction, Loader};
 use coterie_protocol::{ReplyWriter, RespVersion};
+use coterie_store::store::{Fields, StreamId, StreamView};
 use smallvec::SmallVec;
-
-use crate::executor::CommandResult;
-use crate::executor::cold::shelves::{Direction, Loader};
-use crate::store::{Fields, StreamId, StreamView};
 
 /// Writes an id as a bulk string, `ms-sequence`.
 pub fn write_id(reply: &mut ReplyWriter<'_>, id: StreamId) {

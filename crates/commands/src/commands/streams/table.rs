@@ -1,10 +1,11 @@
 //! Command table of the stream commands, except `XGROUP` and `XINFO`.
 
-use super::{add, claim, deliver, entries, pending, read, trim};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Find, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys,
     block, command, integer, one_of, string, unix_time, word,
 };
+
+use super::{add, claim, deliver, entries, pending, read, trim};
 
 pub(super) const GROUP: Argument = string("group");
 const CONSUMER: Argument = string("consumer");

@@ -2,8 +2,13 @@
 
 use std::ops::Bound;
 
+use coterie_base::events::EventClasses;
+use coterie_config::config::Config;
+use coterie_executor::executor::cold::shelves::{Direction, is_short};
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::{Fields, Shelved, StreamId};
 
 use super::change::Change;
 use super::id::{GivenId, id, new_id};
@@ -13,11 +18,6 @@ use super::references::References;
 use super::removal::Removal;
 use super::stream;
 use super::whole::Whole;
-use crate::config::Config;
-use crate::executor::cold::shelves::{Direction, is_short};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::{Fields, Shelved, StreamId};
 
 /// Maximum number of nodes that one command removes without `LIMIT`.
 const NODES_FREED_MAX: u64 = 100;

@@ -1,11 +1,12 @@
 //! Command table of the stream commands that dispose of entries or keep receipts.
 
-use super::table::{GROUP, IDS, REFERENCES, STREAM};
-use super::{idempotence, references, release};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command, integer, one_of,
     string, word,
 };
+
+use super::table::{GROUP, IDS, REFERENCES, STREAM};
+use super::{idempotence, references, release};
 
 const COUNTED_IDS: Argument = block("ids", &[integer("numids"), IDS]).after("IDS");
 const EACH_ID: &str = "O(1) for each id";

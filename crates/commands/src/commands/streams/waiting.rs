@@ -1,10 +1,10 @@
 //! Tells whether a client that waits for a stream would get a reply, without executing its request.
 
 use coterie_protocol::Request;
+use coterie_store::store::{Entry, StreamId, StreamView};
 
 use super::id::id;
 use super::read::Reading;
-use crate::store::{Entry, StreamId, StreamView};
 
 /// Returns whether a blocked `XREAD` or `XREADGROUP` would be answered if it had its turn for a key with this entry.
 pub(in crate::commands) fn has_reply(

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use crate::executor::CommandResult;
-use crate::executor::cold::shelves::Loader;
-use crate::store::{Fields, Shelved, StreamId, StreamMark, StreamView};
+use coterie_executor::executor::CommandResult;
+use coterie_executor::executor::cold::shelves::Loader;
+use coterie_store::store::{Fields, Shelved, StreamId, StreamMark, StreamView};
 
 /// A stream to be trimmed: its entries, followed by the one that `XADD` is about to add.
 pub struct Whole<'a> {

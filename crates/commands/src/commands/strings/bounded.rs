@@ -1,17 +1,17 @@
 //! `INCREX`: a counter with bounds and an expiry.
 
+use coterie_base::events::EventClasses;
+use coterie_base::long_double;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion, Stamp};
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::X87DoubleExtended;
 
 use super::set::{Expiry, TimeForm};
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::long_double;
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// The increment, and with it the kind of number.
 #[derive(Clone, Copy)]

@@ -1,14 +1,14 @@
 //! Comparisons with the string at a key, and the commands that need nothing else: `DIGEST`, `DELEX`, `DELIFEQ`.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::digest::{DIGEST_DIGITS, digest_digits};
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::{Call, CommandError, CommandResult, KeyFlags};
 use coterie_protocol::Request;
+use coterie_store::store::effect::Effect;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::commands::value::string_of;
-use crate::executor::digest::{DIGEST_DIGITS, digest_digits};
-use crate::executor::offload::Haste;
-use crate::executor::{Call, CommandError, CommandResult, KeyFlags};
-use crate::store::effect::Effect;
-use crate::store::events::EventClasses;
 
 /// `IFEQ`, `IFNE`, `IFDEQ` or `IFDNE`.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,11 +1,12 @@
 //! Command table of the string commands with comparisons, bounds or a shared expiry.
 
-use super::table::{PAIRS, STRING, VALUE};
-use super::{bounded, compare, many};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Find, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, command, double,
     integer, one_of, string, unix_time, word,
 };
+
+use super::table::{PAIRS, STRING, VALUE};
+use super::{bounded, compare, many};
 
 pub(super) const IFEQ: Argument = string("ifeq-value").after("IFEQ");
 pub(super) const IFNE: Argument = string("ifne-value").after("IFNE");

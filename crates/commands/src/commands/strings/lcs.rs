@@ -8,15 +8,16 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::working_memory::Reservation;
+use coterie_engine::engine::{Scope, Transaction};
+use coterie_executor::executor::{
+    CommandError, Control, Deferred, Haste, cold, distributed, reply, working_memory,
+};
+use coterie_executor::node::Node;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, Frame, ReplyWriter, Request, RespVersion};
+use coterie_store::store::Entry;
 
 use crate::commands::value::string_of;
-use crate::engine::{Scope, Transaction};
-use crate::executor::working_memory;
-use crate::executor::{CommandError, Control, Deferred, Haste, cold, distributed, reply};
-use crate::node::Node;
-use crate::store::Entry;
 
 /// Maximum length of a string in bytes.
 const BYTES_MAX: usize = u32::MAX as usize - 2;
@@ -390,8 +391,9 @@ fn next_row(row: &mut [u64], matches: &[u64], carry: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     /// The algorithm of Redis: a table of lengths, and the same choices on the way back.
     fn plainly(a: &[u8], b: &[u8]) -> (usize, Vec<Run>) {

@@ -1,15 +1,15 @@
 //! Commands on several strings.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::spec::Positions;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use super::set::{Condition, Expiry, SetOptions};
 use crate::commands::value::string_of;
-use crate::executor::spec::Positions;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// `MGET`: returns the strings at several keys.
 pub fn mget(call: &mut Call<'_, '_>) -> CommandResult {

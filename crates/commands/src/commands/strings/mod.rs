@@ -17,7 +17,7 @@ pub(super) use lcs::compare_replies;
 pub(super) use siblings::COMMANDS as SIBLING_COMMANDS;
 pub use table::COMMANDS;
 
-use crate::executor::CommandError;
+use coterie_executor::executor::CommandError;
 
 /// Error for an edit that would make a string longer than `proto-max-bulk-len`.
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";

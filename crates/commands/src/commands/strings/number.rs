@@ -1,13 +1,13 @@
 //! Strings as counters.
 
+use coterie_base::events::EventClasses;
+use coterie_base::long_double;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::long_double;
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// `INCR`: adds 1 to an integer.
 pub fn incr(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,13 +1,13 @@
 //! Commands on parts of a string.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use super::checked_length;
 use crate::commands::value::string_of;
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// `APPEND`: appends bytes to a string, which is created if missing.
 pub fn append(call: &mut Call<'_, '_>) -> CommandResult {

@@ -1,15 +1,15 @@
 //! Reading and setting whole strings, with or without an expiry.
 
+use coterie_base::events::EventClasses;
+use coterie_executor::executor::working_memory::check_reply;
+use coterie_executor::executor::{Call, CommandError, CommandResult, KeyFlags};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, StringEncoding};
 
 use super::compare::Comparison;
 use crate::commands::value::string_of;
-use crate::executor::working_memory::check_reply;
-use crate::executor::{Call, CommandError, CommandResult, KeyFlags};
-use crate::store::Entry;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::store::events::EventClasses;
 
 /// Condition under which `SET` takes effect.
 #[derive(Clone, Copy, PartialEq, Eq)]

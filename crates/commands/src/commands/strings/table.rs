@@ -1,11 +1,12 @@
 //! Command table of the string commands.
 
-use super::conditional_table::{IFDEQ, IFDNE, IFEQ, IFNE};
-use super::{lcs, many, number, range, set};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Parts, Plain,
     Portable, block, command, double, integer, key, one_of, string, unix_time, word,
 };
+
+use super::conditional_table::{IFDEQ, IFDNE, IFEQ, IFNE};
+use super::{lcs, many, number, range, set};
 
 pub(super) const VALUE: Argument = string("value");
 pub(super) const PAIRS: Argument = block("key_value", &[KEY, VALUE]).multiple();

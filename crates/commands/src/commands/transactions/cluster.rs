@@ -8,29 +8,30 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
+use coterie_executor::executor::admission::{Source, admit};
+use coterie_executor::executor::distributed::{self, SEEN};
+use coterie_executor::executor::forward::scripts;
+use coterie_executor::executor::forward::whole_partitions::WholePartitions;
+use coterie_executor::executor::local::transaction::Opening;
+use coterie_executor::executor::reply::{Replies, encoded, write_error};
+use coterie_executor::executor::routing::router::{
+    CROSS_SLOT, NO_KEY, SPREAD, is_about_data, is_about_keys, may_lock_any,
+};
+use coterie_executor::executor::session::multi::{
+    Queue, Seen, UNIT, WATCHED, Watched, watched_state,
+};
+use coterie_executor::executor::session::{Origin, Session, track_read};
+use coterie_executor::executor::spec::CommandSpec;
+use coterie_executor::executor::statistics::{count_errors_within, finish_forwarded, show_script};
+use coterie_executor::executor::{
+    Call, CommandError, CommandResult, Deferred, Pipeline, begin, execute_one, table,
+};
+use coterie_executor::node::Node;
 use coterie_protocol::internal::unit;
-
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest, PartitionId, ReplyWriter, Request, frame};
 
 use super::exec::execute_all;
 use super::parts::Parts;
-use crate::executor::admission::{Source, admit};
-use crate::executor::distributed::{self, SEEN};
-use crate::executor::forward::scripts;
-use crate::executor::forward::whole_partitions::WholePartitions;
-use crate::executor::local::transaction::Opening;
-use crate::executor::reply::{Replies, encoded, write_error};
-use crate::executor::routing::router::{
-    CROSS_SLOT, NO_KEY, SPREAD, is_about_data, is_about_keys, may_lock_any,
-};
-use crate::executor::session::multi::{Queue, Seen, UNIT, WATCHED, Watched, watched_state};
-use crate::executor::session::{Origin, Session, track_read};
-use crate::executor::spec::CommandSpec;
-use crate::executor::statistics::{count_errors_within, finish_forwarded, show_script};
-use crate::executor::{
-    Call, CommandError, CommandResult, Deferred, Pipeline, begin, execute_one, table,
-};
-use crate::node::Node;
 
 /// First word of the request that the origin inserts where a forwarded transaction changes its database.
 const SELECT: &[u8] = b"SELECT";

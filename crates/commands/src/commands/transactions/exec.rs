@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
+use coterie_executor::executor::admission::Source;
+use coterie_executor::executor::cold::delay::forbid_misses;
+use coterie_executor::executor::local::transaction::{Opening, Reach, Unit, later_bytes};
+use coterie_executor::executor::reply::write_error;
+use coterie_executor::executor::reply_limit::{self, Budget};
+use coterie_executor::executor::routing::router::may_lock_any;
+use coterie_executor::executor::session::ReplyMode;
+use coterie_executor::executor::session::multi::{Queue, Watched};
+use coterie_executor::executor::spec::{Categories, Handler};
+use coterie_executor::executor::statistics::Pending;
+use coterie_executor::executor::table::Command;
+use coterie_executor::executor::{CommandError, Deferred};
+use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
 use super::{ABORTED, cluster, indexes, parts};
-use crate::executor::admission::Source;
-use crate::executor::cold::delay::forbid_misses;
-use crate::executor::local::transaction::{Opening, Reach, Unit, later_bytes};
-use crate::executor::reply::write_error;
-use crate::executor::reply_limit::{self, Budget};
-use crate::executor::routing::router::may_lock_any;
-use crate::executor::session::ReplyMode;
-use crate::executor::session::multi::{Queue, Watched};
-use crate::executor::spec::{Categories, Handler};
-use crate::executor::statistics::Pending;
-use crate::executor::table::Command;
-use crate::executor::{CommandError, Deferred};
-use crate::node::Node;
 
 /// Executes the commands that were queued since `MULTI`.
 pub fn exec(

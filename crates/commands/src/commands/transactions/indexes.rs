@@ -2,9 +2,9 @@
 //!
 //! A change precedes the commands with keys if a later command may use its index, and otherwise follows them.
 
-use crate::executor::CommandError;
-use crate::executor::session::multi::Queue;
-use crate::executor::spec::{CommandSpec, Flags, Handler};
+use coterie_executor::executor::CommandError;
+use coterie_executor::executor::session::multi::Queue;
+use coterie_executor::executor::spec::{CommandSpec, Flags, Handler};
 
 /// An early change would remain although a watched key aborts the transaction.
 const WATCHED: CommandError = CommandError::line(

@@ -8,13 +8,12 @@ mod table;
 
 use std::sync::Arc;
 
+use coterie_engine::engine::Scope;
+use coterie_executor::executor::local::transaction::Opening;
+use coterie_executor::executor::offload::narrowing::{self, Named};
+use coterie_executor::executor::session::multi::{Seen, Watched};
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::{ReplyWriter, Request};
-
-use crate::engine::Scope;
-use crate::executor::local::transaction::Opening;
-use crate::executor::offload::narrowing::{self, Named};
-use crate::executor::session::multi::{Seen, Watched};
-use crate::executor::{CommandError, CommandResult, Control, Deferred};
 
 pub use table::COMMANDS;
 

@@ -7,22 +7,22 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::local::run;
+use coterie_executor::executor::local::transaction::Opening;
+use coterie_executor::executor::reply::{encoded, write_error};
+use coterie_executor::executor::reply_limit::Budget;
+use coterie_executor::executor::routing::router::is_about_data;
+use coterie_executor::executor::session::multi::{Queue, Queued};
+use coterie_executor::executor::session::{Message, Origin, Session};
+use coterie_executor::executor::spec::{CommandSpec, Flags, Handler, Metadata, Precedes};
+use coterie_executor::executor::statistics::{Pending, finish};
+use coterie_executor::executor::{CommandError, Deferred, execute_one};
+use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion, frame};
 
 use super::indexes;
 use crate::commands::client::set_name;
-use crate::executor::batch::Batch;
-use crate::executor::local::run;
-use crate::executor::local::transaction::Opening;
-use crate::executor::reply::{encoded, write_error};
-use crate::executor::reply_limit::Budget;
-use crate::executor::routing::router::is_about_data;
-use crate::executor::session::multi::{Queue, Queued};
-use crate::executor::session::{Message, Origin, Session};
-use crate::executor::spec::{CommandSpec, Flags, Handler, Metadata, Precedes};
-use crate::executor::statistics::{Pending, finish};
-use crate::executor::{CommandError, Deferred, execute_one};
-use crate::node::Node;
 
 const PARTIAL: CommandError = CommandError::line(
     "EXECABORT A watched key has changed, so no command with keys was executed. Commands without keys, such as changes of functions, tracking, users and settings, had to precede those and may have taken effect",

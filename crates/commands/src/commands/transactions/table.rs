@@ -1,10 +1,11 @@
 //! Table of the transaction commands.
 
-use super::{cluster, discard, exec, multi, unwatch, watch};
-use crate::executor::distributed::{self, message, participant};
-use crate::executor::spec::{
+use coterie_executor::executor::distributed::{self, message, participant};
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, Locks, Parts, command,
 };
+
+use super::{cluster, discard, exec, multi, unwatch, watch};
 
 /// Common properties of the transaction commands.
 const TRANSACTION: CommandSpec = CommandSpec::NEW
@@ -95,16 +96,20 @@ pub static COMMANDS: &[CommandSpec] = &[
         .locks(Locks::KeysWithUndo)
         .positions(Keys::FIRST)
         .complexity("That of the transaction's commands"),
-    command(crate::executor::session::multi::UNIT, -2, TRANSACTION)
-        .handler(Handler::Unit(cluster::unit))
-        .summary("Internal: a transaction that another node sends.")
-        .flags(&[Flags::WRITE, Flags::UNLOGGED, Flags::INTERNAL])
-        .positions(Keys::Range {
-            first: 2,
-            last: -1,
-            step: 1,
-        })
-        .complexity("That of the transaction's commands"),
+    command(
+        coterie_executor::executor::session::multi::UNIT,
+        -2,
+        TRANSACTION,
+    )
+    .handler(Handler::Unit(cluster::unit))
+    .summary("Internal: a transaction that another node sends.")
+    .flags(&[Flags::WRITE, Flags::UNLOGGED, Flags::INTERNAL])
+    .positions(Keys::Range {
+        first: 2,
+        last: -1,
+        step: 1,
+    })
+    .complexity("That of the transaction's commands"),
     command(distributed::SEEN, -2, TRANSACTION)
         .handler(Handler::Data(cluster::seen))
         .summary("Internal: the states of keys that another node watches.")

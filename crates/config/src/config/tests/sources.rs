@@ -196,7 +196,7 @@ fn some_flags_print_and_stop() {
     assert!(help.lines().all(|line| line.len() <= 100), "{help}");
     assert_eq!(
         printed("-v"),
-        format!("coterie {}\n", crate::version::description())
+        format!("coterie {}\n", coterie_base::version::description())
     );
     assert_eq!(printed("--print-default-config"), Config::example());
 }

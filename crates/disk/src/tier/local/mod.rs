@@ -7,13 +7,15 @@ use std::io::{self, ErrorKind};
 use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_base::lock::RwLock;
+use coterie_base::system::calls;
+use coterie_base::system::uncached::{DIRECT_ALIGNMENT, OpenFile};
 
 use super::address::FileId;
 use super::value_store::{BLOCK_BYTES, PendingRead, ValueStore};
-use crate::lock::RwLock;
-use crate::system::calls;
-use crate::system::uncached::{DIRECT_ALIGNMENT, OpenFile};
 use crate::wal::{Files, SystemFiles};
 
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(DIRECT_ALIGNMENT));

@@ -123,13 +123,13 @@ fn everysec_syncs_without_being_asked() {
 fn syncs_of_one_turn(log: &Log) -> u64 {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     let before = log.status().syncs;
-    crate::wakeups::set_promised(true);
+    coterie_base::wakeups::set_promised(true);
     for n in 0..10 {
-        let (end, _) = crate::wakeups::without_wakeups(|| append(log, n, b"x"));
+        let (end, _) = coterie_base::wakeups::without_wakeups(|| append(log, n, b"x"));
         let _ = std::pin::pin!(log.wait_until_synced(end)).poll(&mut context);
         std::thread::sleep(Duration::from_millis(5));
     }
-    crate::wakeups::set_promised(false);
+    coterie_base::wakeups::set_promised(false);
     log.wake();
     wait_until("all is durable", || log.durable() >= log.appended());
     log.status().syncs - before

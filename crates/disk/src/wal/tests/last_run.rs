@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
+use coterie_base::system::calls;
+
 use super::faults::{Faults, FaultyFiles};
 use super::*;
-use crate::system::calls;
 
 /// The contents of some files at one moment.
 struct Image(Vec<(PathBuf, Vec<u8>)>);

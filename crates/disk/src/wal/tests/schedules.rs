@@ -1,11 +1,11 @@
 //! Writers, readers, the flusher and the preparer in many schedules: no mark is ahead of the disk, no wakeup is lost.
 
+use coterie_base::lock::schedule::{Flaw, preempt};
 use shuttle::future::block_on;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 
 use super::*;
-use crate::lock::schedule::{Flaw, preempt};
 use crate::wal::record::HEADER_BYTES;
 use crate::wal::scheduled::Scene;
 use crate::wal::segment::{SEAL_BYTES, SEGMENT_HEADER_BYTES};
@@ -72,7 +72,7 @@ fn acknowledged_records_are_on_the_disk() {
 
 #[test]
 fn a_herald_wakes_the_tasks_of_its_worker() {
-    crate::wakeups::become_worker();
+    coterie_base::wakeups::become_worker();
     holds(|scene| together(scene, write_acknowledged));
 }
 

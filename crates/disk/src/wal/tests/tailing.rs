@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use proptest::prelude::*;
 
 use super::*;

@@ -3,13 +3,13 @@
 use std::io;
 use std::path::PathBuf;
 
+use coterie_disk::wal::LogOffset;
+use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_protocol::{PartitionId, Version};
 
 use super::{BLOCK, Item, WALKED};
 use crate::engine::checkpoint::{Pace, Sink, write_partition};
 use crate::engine::{CheckpointClaim, Engine};
-use crate::wal::LogOffset;
-use crate::wal::checkpoint::CheckpointError;
 
 /// The beginning of a partition's history.
 #[derive(Default)]

@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::DatabaseId;
+use coterie_store::store::Half;
+use coterie_store::store::effect::Effects;
+use coterie_store::store::intents::Intent;
+use coterie_store::store::intents::phase::{Evidence, Phase, committed};
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Item};
 use crate::engine::records::Payload;
-use crate::store::Half;
-use crate::store::effect::Effects;
-use crate::store::intents::Intent;
-use crate::store::intents::phase::{Evidence, Phase, committed};
 
 /// What a change says of the distributed transaction with this id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

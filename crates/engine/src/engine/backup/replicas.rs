@@ -1,13 +1,13 @@
 //! What a backup needs to continue a partition's history in the log of another replica, or after a restart.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, State, Term};
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128_with_seed};
 
 use super::{Change, HistoryError, Item};
 use crate::engine::Engine;
 use crate::engine::records::{EFFECTS, Payload, effects_of};
-use crate::order::{PartitionCopy, State, Term};
-use crate::wal::LogOffset;
 
 /// A term, and an offset in its leader's log. Replicas at the same position have had the same ordered changes.
 pub type Position = (u64, u64);

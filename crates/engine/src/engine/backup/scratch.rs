@@ -3,14 +3,14 @@
 use std::io;
 use std::path::Path;
 
+use coterie_disk::wal;
+use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_protocol::Partitions;
+use coterie_store::store::Store;
 
 use super::HistoryError;
 use crate::engine::tiering::{TierOptions, TierSettings};
 use crate::engine::{Engine, EngineOptions};
-use crate::store::Store;
-use crate::wal;
-use crate::wal::checkpoint::CheckpointError;
 
 const LAYOUT: Partitions = Partitions::new(1).expect("a power of two");
 

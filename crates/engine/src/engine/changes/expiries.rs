@@ -2,13 +2,13 @@
 //!
 //! They get records of their own, because a read or a transaction that is rolled back may have removed them.
 
+use coterie_disk::wal::{LogOffset, RecordHeader};
 use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_store::store::effect::{Timing, encode_database, encode_expiry};
+use coterie_store::store::{Expired, Half, PartitionGuard};
 
 use crate::engine::Engine;
 use crate::engine::records::{EFFECTS, RECEIVED};
-use crate::store::effect::{Timing, encode_database, encode_expiry};
-use crate::store::{Expired, Half, PartitionGuard};
-use crate::wal::{LogOffset, RecordHeader};
 
 /// Size from which a record takes no more expiries, in bytes.
 const RECORD_BYTES: usize = 4 << 10;

@@ -9,14 +9,13 @@ mod standalone;
 mod tests;
 mod track;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
-use smallvec::SmallVec;
-
-use crate::order::Position;
-use crate::wal::LogOffset;
 pub use reader::ChangeReader;
 pub(super) use retention::Retention;
 pub use retention::ends_history;
+use smallvec::SmallVec;
 
 /// The wanted changes of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::{LogOffset, Record, TailError, TailReader};
 use coterie_protocol::{PartitionId, Partitions};
+use coterie_store::store::effect::{Effect, Effects, MalformedEffect};
 
 use super::reorder::Reorder;
 use super::standalone::{Boundary, split};
@@ -14,8 +16,6 @@ use crate::engine::history::SLICE_BYTES;
 use crate::engine::records::{COORDINATED, EFFECTS, FOLLOWED, RECEIVED};
 use crate::engine::sections::{self, Section};
 use crate::engine::{Engine, MANY};
-use crate::store::effect::{Effect, Effects, MalformedEffect};
-use crate::wal::{LogOffset, Record, TailError, TailReader};
 
 /// A reader of the history. It keeps no segment from being removed.
 pub struct ChangeReader {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 
 use super::track::Track;
 use super::{ChangeRecord, ChangeSection};
-use crate::order::{Position, Term};
-use crate::wal::LogOffset;
 
 /// Memory for incomplete records, in bytes. Beyond it, another replica has to serve that part of the history.
 const BYTES_MAX: usize = 32 << 20;

@@ -1,11 +1,15 @@
 //! Decides how much of the log is kept as history, and remembers across restarts where that begins.
 //!
-//! History takes no [`Hold`](crate::wal::Hold), which would turn direct writes off. Its segments are only removed later.
+//! History takes no [`Hold`](coterie_disk::wal::Hold), which would turn direct writes off. Its segments are only removed later.
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::wal::{LogOffset, Loss, Record};
+use coterie_order::Position;
 use coterie_protocol::PartitionId;
+use coterie_store::store::PartitionGuard;
+use coterie_store::store::log_index::LogIndex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::standalone::{Boundary, Terms};
@@ -14,10 +18,6 @@ use crate::engine::checkpoint::{LAYOUT_BYTES, layout_payload};
 use crate::engine::history::history_start;
 use crate::engine::ordered::numbers;
 use crate::engine::records::{LAYOUT, node_header};
-use crate::order::Position;
-use crate::store::PartitionGuard;
-use crate::store::log_index::LogIndex;
-use crate::wal::{LogOffset, Loss, Record};
 
 /// The state of retention, as a [`LAYOUT`] record and the metadata of a checkpoint end with it: little-endian `u64`s.
 #[derive(Clone, Default)]

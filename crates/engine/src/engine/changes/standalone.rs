@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use coterie_base::seams::random_range;
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};
-
-use crate::order::{Position, Term};
-use crate::seams::random_range;
-use crate::store::effect::{Effects, MalformedEffect, encode_database};
-use crate::wal::{LogOffset, Record};
+use coterie_store::store::effect::{Effects, MalformedEffect, encode_database};
 
 /// The highest term of a standalone server, which is below the first one of a cluster.
 const TERM_MAX: u64 = u16::MAX as u64;

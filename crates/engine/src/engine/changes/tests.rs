@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_protocol::Actor;
+use coterie_store::store::Half;
+use coterie_store::store::effect::{Effect, Effects, Kind, StringEncoding, is_expiry};
 use tempfile::tempdir;
 
 use super::*;
 use crate::engine::recovery_tests::{moment, open, wait_for_room};
 use crate::engine::{Engine, ExpiryCycle, Scope, Transaction};
-use crate::store::Half;
-use crate::store::effect::{Effect, Effects, Kind, StringEncoding, is_expiry};
 
 mod batches;
 mod replicas;

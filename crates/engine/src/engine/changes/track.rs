@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_order::{Position, Term};
 use coterie_protocol::{PartitionId, Version};
+use coterie_store::store::log_index::Anchor;
 
 use super::standalone::{Boundary, is_standalone};
 use super::{ChangeRange, ChangeSection, Missing, Retention};
@@ -12,9 +15,6 @@ use crate::engine::records::{
     CHANGED_OVER, COPY, EFFECTS, FORGET, JOINED, MODES, Payload, REPLAYED, REWOUND, START,
 };
 use crate::engine::sections::{self, Section};
-use crate::order::{Position, Term};
-use crate::store::log_index::Anchor;
-use crate::wal::{LogOffset, Record};
 
 /// The state of reading one partition.
 pub(super) struct Track {

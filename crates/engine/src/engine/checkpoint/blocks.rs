@@ -14,18 +14,18 @@
 //! block of form [`MARKS`]: the stable horizon `u64`, the epoch `u64` in which the partition was joined, then the last `Clear`
 //! of each database: database `u16`, version `u64`, actor `u16`. All numbers are little-endian.
 
+use coterie_disk::tier::compression;
+use coterie_order::PartitionCopy;
 use coterie_protocol::{Actor, DatabaseId, Epoch, Stamp, Version};
+use coterie_store::store::divergence::Progress;
+use coterie_store::store::effect::{Effect, Effects, MalformedEffect, Stamped};
+use coterie_store::store::log_index::LogIndex;
+use coterie_store::store::{AccessClock, Half, Partition, PartitionGuard};
 
 use crate::engine::modes::{Modes, replay_modes};
 use crate::engine::ordered::{decode_copy, encode_copy, numbers};
 use crate::engine::past::COPY_BYTES;
 use crate::engine::recovery::Problem;
-use crate::order::PartitionCopy;
-use crate::store::divergence::Progress;
-use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped};
-use crate::store::log_index::LogIndex;
-use crate::store::{AccessClock, Half, Partition, PartitionGuard};
-use crate::tier::compression;
 
 /// Size of a block's form and database, in bytes.
 pub(super) const HEADER_BYTES: usize = 3;

@@ -2,14 +2,14 @@
 
 use std::io;
 
+use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::cold::{PinnedQueue, UnreadableKey};
+use coterie_store::store::{Entry, Partition};
 
 use super::blocks::{begin_stubs, encode_entry};
 use super::manifest::Manifest;
 use crate::engine::Engine;
-use crate::store::cold::{PinnedQueue, UnreadableKey};
-use crate::store::{Entry, Partition};
-use crate::wal::checkpoint::CheckpointError;
 
 pub(super) struct Stubs<'a> {
     engine: &'a Engine,

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use coterie_disk::tier::{Address, FileId, Tier};
+use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError, CheckpointWriter};
 use coterie_protocol::Version;
 
 use crate::engine::MANY;
-use crate::tier::{Address, FileId, Tier};
-use crate::wal::checkpoint::{Checkpoint, CheckpointError, CheckpointWriter};
 
 #[derive(Default)]
 pub(in crate::engine) struct Manifest {

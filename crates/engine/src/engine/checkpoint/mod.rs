@@ -16,16 +16,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
+use coterie_disk::wal::LogOffset;
+use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError as FileError, CheckpointWriter};
 use coterie_protocol::{Actor, Partitions};
+use coterie_store::store::{Half, Walker};
 use tokio::sync::watch;
 
 use super::Engine;
 use super::changes::Retention;
 use super::space::Expected;
-use crate::store::{Half, Walker};
-use crate::wal::LogOffset;
-use crate::wal::checkpoint::{Checkpoint, CheckpointError as FileError, CheckpointWriter};
 
 /// Ratio of rest to work while a checkpoint is written, so that commands on the same core go on.
 const REST_FACTOR: u32 = 1;
@@ -135,7 +135,7 @@ impl Checkpoints {
             status: Mutex::new(CheckpointStatus {
                 running: false,
                 made: 0,
-                last_ms: crate::clock::Clock::System.now_ms(),
+                last_ms: coterie_base::clock::Clock::System.now_ms(),
                 began_ms: None,
                 last_bytes: None,
                 last_duration: None,
@@ -154,7 +154,7 @@ impl Checkpoints {
             return Err(CheckpointError::UnderWay);
         }
         self.entries.store(0, Ordering::Relaxed);
-        self.status.lock().began_ms = Some(crate::clock::Clock::System.now_ms());
+        self.status.lock().began_ms = Some(coterie_base::clock::Clock::System.now_ms());
         Ok(CheckpointClaim(self.turn.clone(), Walker::Checkpoint))
     }
 
@@ -221,7 +221,7 @@ impl Engine {
             Ok((log_start, bytes)) => {
                 status.last_bytes = Some(*bytes);
                 status.made += 1;
-                status.last_ms = crate::clock::Clock::System.now_ms();
+                status.last_ms = coterie_base::clock::Clock::System.now_ms();
                 status.last_error = None;
                 status.failures = 0;
                 status.log_start = *log_start;

@@ -9,16 +9,16 @@ mod renamed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use coterie_base::seams::Limit;
+use coterie_disk::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::module::Derived;
+use coterie_store::store::{Entry, Gone, Half, Partition, PartitionGuard, Walker};
 
 use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};
 use super::cold::Stubs;
 use super::manifest::Manifest;
 use crate::engine::{Engine, Modes};
-use crate::seams::Limit;
-use crate::store::module::Derived;
-use crate::store::{Entry, Gone, Half, Partition, PartitionGuard, Walker};
-use crate::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 
 /// Number of entries encoded under one lock, which takes some tens of microseconds unless they are large. About a
 /// segment of the table, all of which each slice hashes and sorts. Small in tests.

@@ -1,9 +1,10 @@
 //! Encodes and decodes the payloads that start a term or describe a copy.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, State, Term};
+use coterie_store::store::PastChange;
+
 use crate::engine::past::{decode_changes, encode_changes};
-use crate::order::{PartitionCopy, Position, State, Term};
-use crate::store::PastChange;
-use crate::wal::LogOffset;
 
 /// Payload of the record that starts a term.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,11 +1,11 @@
 //! Replays a leader's changes at the leader's time, so that they find the same keys expired as when they arrived.
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_store::store::effect::{Effect, Stamped, Timing};
+use coterie_store::store::{AccessClock, Half};
 
 use super::{Change, Loader, Loading, Problem};
 use crate::engine::sections::Section;
-use crate::store::effect::{Effect, Stamped, Timing};
-use crate::store::{AccessClock, Half};
 
 /// The versions of a change. A replica's own are ahead if it has had uncommitted changes, or has led with a fast clock.
 #[derive(Clone, Copy)]

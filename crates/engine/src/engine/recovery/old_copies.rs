@@ -1,12 +1,13 @@
 //! Finds the old copies of incomplete replicas in the log, and goes back to them (R23).
 
+use coterie_disk::wal::Record;
+use coterie_order::{PartitionCopy, Position, State};
+use coterie_store::store::Half;
+
 use super::{Load, Loading, Problem};
 use crate::engine::records::{COORDINATED, FORGET, Payload, RECEIVED};
 use crate::engine::sections::{self, Section};
 use crate::engine::{CheckpointError, Engine, OldCopyEnds};
-use crate::order::{PartitionCopy, Position, State};
-use crate::store::Half;
-use crate::wal::Record;
 
 impl Load<'_> {
     /// Call it once all is loaded. Reads the log again only if a replica is incomplete.

@@ -2,7 +2,11 @@
 
 use std::io;
 
+use coterie_disk::wal::{LogOffset, Record};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::effect::{Effect, Timing, encode_database};
+use coterie_store::store::intents::Intent;
+use coterie_store::store::{AccessClock, Entry, Half};
 
 use super::Loader;
 use crate::engine::backup::{
@@ -12,10 +16,6 @@ use crate::engine::checkpoint::restore_block;
 use crate::engine::past::decode_changes;
 use crate::engine::records::{COORDINATED, EFFECTS, JOINED, Payload, RECEIVED};
 use crate::engine::replicated::Marks;
-use crate::store::effect::{Effect, Timing, encode_database};
-use crate::store::intents::Intent;
-use crate::store::{AccessClock, Entry, Half};
-use crate::wal::{LogOffset, Record};
 
 /// All keys of a history are in the one partition of a store of its own.
 const ONLY: PartitionId = PartitionId(0);

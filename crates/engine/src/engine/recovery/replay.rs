@@ -1,7 +1,11 @@
 //! Replays the records of the log over the partitions that one thread loads.
 
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
+use coterie_store::store::effect::{EXPIRY, Effect, Stamped, Timing};
 use coterie_store::store::replies::Source;
+use coterie_store::store::{AccessClock, Half, PartitionGuard, Store};
 
 use super::followed::Versions;
 use super::unsettled::Unsettled;
@@ -13,10 +17,6 @@ use crate::engine::past::decode_changes;
 use crate::engine::records::{CHANGED_OVER, LAYOUT, PRIOR_VOTES, Payload, Shipped};
 use crate::engine::replicated::Marks;
 use crate::engine::sections::{self, Section};
-use crate::order::{PartitionCopy, Position, State};
-use crate::store::effect::{EXPIRY, Effect, Stamped, Timing};
-use crate::store::{AccessClock, Half, PartitionGuard, Store};
-use crate::wal::{LogOffset, Record};
 
 /// The part of the log that a format before 9 has written. There, a single server did not state the time of a change whose
 /// version was ahead of its clock. Those changes are at least not later than the upgrade.

@@ -1,14 +1,14 @@
 //! Recovers partial resynchronizations, and the index that later ones need.
 
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_store::store::AccessClock;
+use coterie_store::store::divergence::is_replayed;
+
 use super::followed::Versions;
 use super::{Loader, Loading, Problem};
-use crate::engine::history::LoggedChange;
-use crate::engine::history::index_interval_bytes;
+use crate::engine::history::{LoggedChange, index_interval_bytes};
 use crate::engine::records::COPY;
 use crate::engine::sections::Section;
-use crate::store::AccessClock;
-use crate::store::divergence::is_replayed;
-use crate::wal::{LogOffset, Record};
 
 impl Loader<'_> {
     /// Adds anchors before a record is replayed, if the log has grown enough since the `last` ones.

@@ -2,8 +2,15 @@
 
 use std::iter::Peekable;
 
+use coterie_base::lock::{Mutex, RwLock, place};
+use coterie_base::seams::Limit;
 use coterie_base::working_memory::Consumer;
+use coterie_disk::tier::{Address, FileId};
+use coterie_disk::wal::checkpoint::Checkpoint;
+use coterie_disk::wal::{LogOffset, Record, Recovery};
 use coterie_protocol::{PartitionId, Stamp, Version};
+use coterie_store::store::effect::Stamped;
+use coterie_store::store::{AccessClock, Half};
 
 use super::unsettled::Unsettled;
 use super::{Loader, Loading, RecoveryError, Untimed};
@@ -13,13 +20,6 @@ use crate::engine::preloading::Missing;
 use crate::engine::records::{LAYOUT, PRIOR_VOTES, Payload};
 use crate::engine::sections::{self, Section};
 use crate::engine::{Engine, MANY, OldCopyEnds};
-use crate::lock::{Mutex, RwLock, place};
-use crate::seams::Limit;
-use crate::store::effect::Stamped;
-use crate::store::{AccessClock, Half};
-use crate::tier::{Address, FileId};
-use crate::wal::checkpoint::Checkpoint;
-use crate::wal::{LogOffset, Record, Recovery};
 
 /// Size of the records and cold values after which a thread looks at the memory limit again.
 const BATCH_BYTES: Limit = Limit::new(512 << 10).in_unit_tests(1 << 10);
@@ -68,7 +68,7 @@ impl Load<'_> {
     }
 
     fn load_share(&self, turn: usize) -> Result<u64, RecoveryError> {
-        crate::allocator::arena::join();
+        coterie_base::allocator::arena::join();
         let mut entries = 0;
         if let Some(checkpoint) = self.checkpoint {
             for id in self.engine.store.ids().skip(turn).step_by(self.threads) {
@@ -114,7 +114,7 @@ impl Load<'_> {
     /// The allocator would keep the pages of spilled values for seconds, and can't use them for values of other sizes.
     fn return_unused_pages(&self) {
         let memory = self.engine.tiering.settings().memory_bytes;
-        if let Some(allocator) = crate::allocator::controls()
+        if let Some(allocator) = coterie_base::allocator::controls()
             && allocator
                 .statistics()
                 .is_some_and(|it| it.resident as u64 > memory)

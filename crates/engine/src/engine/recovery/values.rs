@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use coterie_disk::tier::{FileId, ValueStore};
+use coterie_disk::wal::checkpoint::Checkpoint;
+use coterie_disk::wal::{self, OpenError};
+
 use super::RecoveryError;
 use crate::engine::checkpoint::Manifest;
 use crate::engine::tiering::{TierOptions, Tiering};
 use crate::engine::value_files::{local_files, move_unlisted};
-use crate::tier::{FileId, ValueStore};
-use crate::wal::checkpoint::Checkpoint;
-use crate::wal::{self, OpenError};
 
 pub(super) fn failure(directory: &Path, source: io::Error) -> RecoveryError {
     RecoveryError::Log(OpenError::Io {

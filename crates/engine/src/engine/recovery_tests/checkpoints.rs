@@ -1,7 +1,8 @@
 //! Changes at each step of a checkpoint that is being written.
 
+use coterie_disk::wal::checkpoint::Checkpoint;
+
 use super::*;
-use crate::wal::checkpoint::Checkpoint;
 
 fn change(key: u8, kind: Kind) -> Step {
     Step::One(Change {

@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Position, Term};
 use coterie_protocol::{Actor, DatabaseId};
+use coterie_store::store::Known;
+use coterie_store::store::effect::{Effect, Kind, OperationId, OperationKind};
 
 use super::{START_MS, moment, open, wait_for_room};
 use crate::engine::replicated_world::{Command, make};
 use crate::engine::{Engine, Scope, StartBody};
-use crate::order::{Position, Term};
-use crate::store::Known;
-use crate::store::effect::{Effect, Kind, OperationId, OperationKind};
-use crate::wal::LogOffset;
 
 const KEY: &[u8] = b"key";
 const LEADER: Actor = Actor(1);

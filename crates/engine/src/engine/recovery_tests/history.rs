@@ -1,9 +1,10 @@
 //! A consumer without a clock gets the exact state from the retained history (C9).
 
+use coterie_disk::wal::LogOffset;
+use coterie_store::store::effect::Effects;
+
 use super::*;
 use crate::engine::changes::ChangeRange;
-use crate::store::effect::Effects;
-use crate::wal::LogOffset;
 
 /// Applies a history at a time when nothing has expired.
 fn consume(source: &Engine, wanted: &[ChangeRange], consumer: &Engine) {

@@ -4,6 +4,9 @@ mod interrupted;
 
 use std::{fs, io};
 
+use coterie_base::lock::Mutex;
+use coterie_disk::tier::{MemoryStore, ValueStore};
+use coterie_disk::wal::checkpoint::Checkpoint;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use rand::rngs::StdRng;
@@ -12,9 +15,6 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::engine::tiering::{TierOptions, TierSettings};
-use crate::lock::Mutex;
-use crate::tier::{MemoryStore, ValueStore};
-use crate::wal::checkpoint::Checkpoint;
 
 /// A rule that is left out, to show that the tests depend on it.
 #[derive(Clone, Copy, PartialEq, Eq)]

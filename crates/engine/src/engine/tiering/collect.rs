@@ -7,13 +7,14 @@ use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_disk::tier::{FileId, FileInfo, ReadError, Record, Scan};
+use coterie_store::store::View;
+
 use super::Tiering;
 use super::budget::{Throttle, Usage};
 use super::disk::Output;
 use super::drain::Drain;
 use crate::engine::Engine;
-use crate::store::View;
-use crate::tier::{FileId, FileInfo, ReadError, Record, Scan};
 
 /// Number of counts after which a file is tried again that could not be emptied.
 const RETRY_COUNTS: u64 = 600;

@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::tier::{Address, FileId, ReadError, Record, Scan, Scanned};
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::View;
 
 use super::sweep::{Lock, Sweep};
 use crate::engine::Engine;
-use crate::store::View;
-use crate::tier::{Address, FileId, ReadError, Record, Scan, Scanned};
 
 /// Bytes of a file that are read in one step.
 const STEP_BYTES: usize = 1 << 20;

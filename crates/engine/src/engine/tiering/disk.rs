@@ -3,11 +3,12 @@
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::tier::{Address, FILE_BYTES_MAX, FileId, Writer};
+use coterie_store::store::Entry;
+
 use super::{Spilled, Tiering};
 use crate::engine::Engine;
 use crate::engine::space::SEGMENTS_AHEAD;
-use crate::store::Entry;
-use crate::tier::{Address, FILE_BYTES_MAX, FileId, Writer};
 
 /// Number of files whose space only garbage collection may use.
 const RESERVED_FILES: u64 = 2;

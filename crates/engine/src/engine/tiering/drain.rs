@@ -1,11 +1,12 @@
 //! Loads all cold values back into memory after the tier was turned off.
 
+use coterie_disk::tier::{Address, ReadError};
+use coterie_store::store::ColdShelf;
+use coterie_store::store::cold::Wait;
+
 use super::shelves::for_each_shelved;
 use super::sweep::{Found, Lock, Sweep};
 use crate::engine::Engine;
-use crate::store::ColdShelf;
-use crate::store::cold::Wait;
-use crate::tier::{Address, ReadError};
 
 /// Bytes of values that are read at once.
 const BATCH_BYTES: usize = 2 << 20;

@@ -26,15 +26,16 @@ mod write_back;
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::clock::Clock;
+use coterie_base::lock::{Mutex, MutexGuard, place};
+use coterie_disk::tier::{self, Address, Loaded, LocalFiles, ReadError, Tier};
+use coterie_store::store::Store;
 use tokio::sync::Notify;
 
-use crate::clock::Clock;
-use crate::lock::{Mutex, MutexGuard, place};
-use crate::store::Store;
-use crate::tier::{self, Address, Loaded, LocalFiles, ReadError, Tier};
 use collect::Collector;
 use pressure::Pressure;
 use retired::Retired;
@@ -213,7 +214,7 @@ impl Tiering {
 
     /// The same with the failures, in the order of the addresses.
     pub fn read_all(&self, addresses: &[Address]) -> Vec<Result<Loaded, ReadError>> {
-        if !crate::tier::may_block() {
+        if !coterie_disk::tier::may_block() {
             (self.source.blocking_reads).fetch_add(addresses.len() as u64, Relaxed);
         }
         self.tier.read_all(addresses)

@@ -4,10 +4,11 @@
 //! were created and deleted since. No address refers to those, so no data depends on it.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 
-use crate::tier::{FileId, Tier};
-use crate::wal::{self, SystemFiles};
+use coterie_disk::tier::{FileId, Tier};
+use coterie_disk::wal::{self, SystemFiles};
 
 const NAME: &str = "NEXT_VALUE_FILE";
 

@@ -1,14 +1,15 @@
 //! Back pressure: spilling begins a little below the memory limit, and writers wait above it.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_store::store::Account;
 use tokio::sync::Notify;
 
 use super::waker::ThreadWaker;
 use super::{Spilled, Tiering};
 use crate::engine::Engine;
-use crate::store::Account;
 
 /// Stands for no limit, and for not being stuck.
 const NONE: u64 = u64::MAX;

@@ -5,8 +5,8 @@
 use std::path::Path;
 use std::{fs, io};
 
-use crate::config::Config;
-use crate::wal::{self, SystemFiles};
+use coterie_config::config::Config;
+use coterie_disk::wal::{self, SystemFiles};
 
 const NAME: &str = "DISK_TIER";
 

@@ -3,15 +3,16 @@
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::databases::Databases;
+use coterie_disk::tier::{Address, Loaded};
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::module::MERGED_BYTES_MAX;
+use coterie_store::store::{ColdShelf, Entry, Half, Kind, Partition, ShelfCopy};
 
 use super::Tiering;
 use super::sweep::{Lock, Sweep};
 use crate::engine::Engine;
 use crate::engine::preloading::Window;
-use crate::store::module::MERGED_BYTES_MAX;
-use crate::store::{ColdShelf, Databases, Entry, Half, Kind, Partition, ShelfCopy};
-use crate::tier::{Address, Loaded};
 
 /// A sample ends after this many entries, or with this many bytes of keys or of values.
 const VISITED_MAX: usize = 64 * 1024;
@@ -115,7 +116,7 @@ impl Engine {
         let (store, clock) = (&self.store, self.access_at(now_ms));
         let partition = |(_, key): &(DatabaseId, &[u8])| store.partition_of(key);
         for keys in keys.chunk_by(|one, next| partition(one) == partition(next)) {
-            for keys in keys.chunks(crate::store::PREFETCH_KEYS) {
+            for keys in keys.chunks(coterie_store::store::PREFETCH_KEYS) {
                 let Some(mut guard) = store.lock_briefly(partition(&keys[0])) else {
                     break;
                 };

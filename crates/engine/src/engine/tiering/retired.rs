@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::tier::FileId;
+
 use super::Tiering;
-use crate::tier::FileId;
 
 /// The number of a checkpoint that has begun.
 pub struct CheckpointTicket(u64);

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::config::{Config, Spill, descriptors};
+use coterie_config::config::{Config, Spill, descriptors};
+use coterie_disk::tier::ValueStore;
+use coterie_store::store::View;
+use coterie_store::store::access::LfuSettings;
+
 use crate::engine::{Engine, EvictionPolicy};
-use crate::store::View;
-use crate::store::access::LfuSettings;
-use crate::tier::ValueStore;
 
 /// The cache of loaded values takes one part in this many of the memory.
 const CACHE_FRACTION: u64 = 128;

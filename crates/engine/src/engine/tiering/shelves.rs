@@ -3,14 +3,14 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use coterie_base::seams::has_threads;
+use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::cold::{ValueCopy, Wait};
+use coterie_store::store::{ColdShelf, Entry, Partition, ShelfCopy, Store};
 
 use super::Tiering;
 use super::sweep::{Found, Lock};
-use crate::seams::has_threads;
-use crate::store::cold::{ValueCopy, Wait};
-use crate::store::{ColdShelf, Entry, Partition, ShelfCopy, Store};
-use crate::tier::Address;
 
 /// With `disk-tier-spill always`, lists and streams of this length go by shelf, so that trials meet both ways.
 const TRIAL_LEN: usize = 4;

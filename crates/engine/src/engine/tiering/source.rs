@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
+use coterie_disk::tier::{self, Address, FileId, FilePin, Loaded, ReadError, Tier};
+use coterie_store::store::Store;
+use coterie_store::store::cold::{ColdError, ColdSource, Wait};
 use tokio::sync::Notify;
 
 use super::Tiering;
 use super::pressure::Pressure;
 use super::waker::ThreadWaker;
-use crate::lock::Mutex;
-use crate::store::Store;
-use crate::store::cold::{ColdError, ColdSource, Wait};
-use crate::tier::{self, Address, FileId, FilePin, Loaded, ReadError, Tier};
 
 /// Number of damage reports that may wait. Further damage is found again by the next read, or by the scrub.
 const REPORTS_MAX: usize = 1024;

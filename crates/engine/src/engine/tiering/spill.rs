@@ -8,7 +8,10 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::clock::Clock;
+use coterie_disk::tier::{Address, RECORD_BYTES_MAX};
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{AccessClock, Entry, Half, Partition, Store};
 
 use super::Tiering;
 use super::disk::Output;
@@ -16,10 +19,7 @@ use super::hand::Hand;
 use super::pressure::margin;
 use super::shelves::{self, Ends, Outgoing};
 use super::sweep::{Found, Lock, Sweep};
-use crate::clock::Clock;
 use crate::engine::Engine;
-use crate::store::{AccessClock, Entry, Half, Partition, Store};
-use crate::tier::{Address, RECORD_BYTES_MAX};
 
 /// A smaller value saves little beside its stub, and a larger one takes too long to copy under a lock.
 pub(super) const WORTHWHILE: RangeInclusive<usize> = 128..=8 << 20;

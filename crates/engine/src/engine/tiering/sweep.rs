@@ -1,9 +1,8 @@
 //! Visits all entries of a store, with a partition locked for only one slice of them at a time.
 
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{Entry, Half, Keyspace, PartitionGuard, Store};
 use smallvec::SmallVec;
-
-use crate::store::{Entry, Half, Keyspace, PartitionGuard, Store};
 
 /// A way to lock a partition, or to pass it over.
 pub(super) type Lock<'l, 's> = &'l dyn Fn(PartitionId) -> Option<PartitionGuard<'s>>;

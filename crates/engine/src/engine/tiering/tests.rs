@@ -2,16 +2,16 @@
 
 use std::ops::Range;
 
+use coterie_disk::tier::{MemoryStore, ValueStore};
+use coterie_disk::wal;
 use coterie_protocol::{DatabaseId, Partitions};
+use coterie_store::store::cold::Wait;
+use coterie_store::store::effect::{Effect, StringEncoding};
 use tempfile::TempDir;
 
 use super::*;
 use crate::engine::recovery_tests::{moment, wait_for_room};
 use crate::engine::{Engine, EngineOptions, Scope};
-use crate::store::cold::Wait;
-use crate::store::effect::{Effect, StringEncoding};
-use crate::tier::{MemoryStore, ValueStore};
-use crate::wal;
 
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
 const VALUE_BYTES: usize = 4000;

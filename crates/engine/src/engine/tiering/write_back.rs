@@ -5,14 +5,14 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_disk::tier::Address;
 use coterie_protocol::PartitionId;
+use coterie_store::store::{Entry, Partition};
 
 use super::shelves::{Ends, Outgoing};
 use super::spill::{BATCH_BYTES, WORTHWHILE, batch_len};
 use super::sweep::{Lock, Sweep};
 use crate::engine::Engine;
-use crate::store::{Entry, Partition};
-use crate::tier::Address;
 
 /// A smaller batch would be padded too much.
 const BATCH_BYTES_MIN: u64 = 32 << 10;

@@ -1,13 +1,13 @@
 //! Changes of keys and of whole databases.
 
+use coterie_disk::wal::NoRoom;
 use coterie_protocol::{DatabaseId, Request, Stamp, Version};
+use coterie_store::store::effect::{Effect, Kind, StringEncoding};
+use coterie_store::store::{element_effect, tap};
 use smallvec::SmallVec;
 
 use super::Transaction;
 use super::record::Undo;
-use crate::store::effect::{Effect, Kind, StringEncoding};
-use crate::store::{element_effect, tap};
-use crate::wal::NoRoom;
 
 /// Number of effects that [`Transaction::apply_each`] has in memory.
 const AT_ONCE: usize = 256;

@@ -4,10 +4,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::lock::Mutex;
 use coterie_base::working_memory::{Consumer, PoolExhausted, Reservation, SMALL_BYTES};
 
 use super::Transaction;
-use crate::lock::Mutex;
 
 /// One transaction's share of the claimed bytes and of working memory, until it is dropped.
 pub(super) struct Claim<'a> {

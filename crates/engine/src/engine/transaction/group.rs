@@ -1,14 +1,14 @@
 //! Transactions over several partitions of a group, whose record has a section for each partition that they change (G1).
 
+use coterie_disk::wal::{LogOffset, RecordHeader};
+use coterie_order::Term;
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::PartitionGuard;
+use coterie_store::store::effect::{Effect, Effects, MovedFrom, encode_database, encode_skip};
 
 use super::Transaction;
 use crate::engine::records::EFFECTS;
 use crate::engine::sections;
-use crate::order::Term;
-use crate::store::PartitionGuard;
-use crate::store::effect::{Effect, Effects, MovedFrom, encode_database, encode_skip};
-use crate::wal::{LogOffset, RecordHeader};
 
 /// Consecutive effects on one key, or one effect on a whole database.
 #[derive(Clone, Copy)]

@@ -1,15 +1,16 @@
 //! Makes cold values readable for as long as a transaction holds their locks.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use coterie_base::lock::Mutex;
+use coterie_disk::tier::Loaded;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::ColdShelf;
+use coterie_store::store::cold::{ColdError, Wait};
+use coterie_store::store::effect::Effect;
 
 use super::Transaction;
-use crate::lock::Mutex;
-use crate::store::ColdShelf;
-use crate::store::cold::{ColdError, Wait};
-use crate::store::effect::Effect;
-use crate::tier::Loaded;
 
 /// Size of the loaded values that stay in memory from one command of a transaction to the next.
 const KEPT_BYTES_MAX: usize = 16 << 20;

@@ -5,10 +5,10 @@
 use std::ops::Range;
 
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::effect::{Effect, Timing};
 
 use super::Transaction;
 use crate::engine::Precopied;
-use crate::store::effect::{Effect, Timing};
 
 impl Transaction<'_> {
     /// Makes this a long write, on a thread that may block. Comes after [`Transaction::narrow`], and before any change.

@@ -1,10 +1,10 @@
 //! Lookups of keys, and what they count as.
 
 use coterie_protocol::DatabaseId;
+use coterie_store::store::effect::OperationId;
+use coterie_store::store::{Entry, Known};
 
 use super::Transaction;
-use crate::store::effect::OperationId;
-use crate::store::{Entry, Known};
 
 impl Transaction<'_> {
     /// Returns the live entry of a key. Counts as a use of the key.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Stamp};
+use coterie_store::store::effect::{Effect, Kind, StringEncoding};
+use coterie_store::store::{Entry, module};
 
 use super::Transaction;
-use crate::store::effect::{Effect, Kind, StringEncoding};
-use crate::store::{Entry, module};
 
 impl Transaction<'_> {
     /// Applies effects to a key of a replicated partition, one after another.

@@ -25,13 +25,13 @@ mod temporary;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_store::store::{Half, Partition, PartitionGuard, Store, View};
 use smallvec::SmallVec;
 
 use super::watch::{Notice, Wanted};
 use super::{Engine, Moment};
-use crate::store::{Half, Partition, PartitionGuard, Store, View};
-use crate::wal::LogOffset;
 pub use key_locks::Locked;
 pub use narrowing::Beside;
 use record::Undo;
@@ -96,7 +96,7 @@ pub struct Transaction<'a> {
     /// Notices so far, in order.
     notices: Vec<Notice>,
     /// The details of the expiries among them.
-    expiries: Vec<crate::store::ExpiryDetail>,
+    expiries: Vec<coterie_store::store::ExpiryDetail>,
     /// Memory of the published messages among them, in bytes.
     published_bytes: usize,
     loading: OnceLock<Box<loading::Loading>>,
@@ -318,7 +318,7 @@ impl<'a> Transaction<'a> {
     /// where replicas merge, nobody while that is about to end.
     #[inline(always)]
     pub fn is_led(&self) -> bool {
-        crate::seams::plant!(FollowerWrites, return true);
+        coterie_base::seams::plant!(FollowerWrites, return true);
         !self.any_partition(|guard| !guard.is_led())
             && (!self.is_replicated() || self.takes_writes(self.moment.database))
     }

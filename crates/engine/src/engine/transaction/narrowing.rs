@@ -5,10 +5,10 @@
 //! It does to other replicas, so in a cluster only one side writes at a time (`long_write.rs`).
 
 use coterie_protocol::PartitionId;
+use coterie_store::store::PartitionGuard;
 
 use super::Transaction;
 use crate::engine::Engine;
-use crate::store::PartitionGuard;
 
 /// Largest number of keys to which locks are narrowed. Moving more would take about as long as the command itself.
 const KEYS_MAX: usize = 1024;
@@ -83,13 +83,13 @@ mod tests {
     use std::sync::mpsc;
     use std::time::Duration;
 
+    use coterie_config::config::MaxmemoryPolicy;
     use coterie_protocol::DatabaseId;
+    use coterie_store::store::effect::{Effect, StringEncoding};
 
     use super::*;
-    use crate::config::MaxmemoryPolicy;
     use crate::engine::recovery_tests::{moment, open, wait_for_room};
     use crate::engine::{EvictionPolicy, EvictionSettings, ExpiryCycle, Scope};
-    use crate::store::effect::{Effect, StringEncoding};
 
     const NOW_MS: u64 = 1_700_000_000_000;
     const DATABASE: DatabaseId = DatabaseId::DEFAULT;

@@ -1,12 +1,12 @@
 //! Notices of events and changes, for subscribers and for clients that cache keys.
 
+use coterie_base::events::{EventClasses, Subkeys};
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::{Entry, ValueType};
 
 use super::Transaction;
 use crate::engine::watch::Notice;
 use crate::engine::{Basis, Report};
-use crate::store::events::{EventClasses, Subkeys};
-use crate::store::{Entry, ValueType};
 
 impl Transaction<'_> {
     /// Returns whether any notices are wanted.

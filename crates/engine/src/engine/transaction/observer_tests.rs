@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, mpsc};
 
+use coterie_base::events::EventClasses;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::rdb::tap::payload;
 use coterie_store::store::effect::{Effect, StringEncoding};
-use coterie_store::store::events::EventClasses;
 use coterie_store::store::marks::Subscription;
 use coterie_store::store::tap::{KeyEncoder, Outlet, Snapshot, Tally, Told};
 use coterie_store::store::{Entry, Kind, Partition, Walker, element_effect};

@@ -3,7 +3,13 @@
 use std::hint::cold_path;
 
 use bytes::Bytes;
+use coterie_base::events::EventClasses;
+use coterie_disk::wal::{LogOffset, RecordHeader};
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::effect::{
+    Effect, Effects, StringEncoding, encode_actor, encode_database,
+};
+use coterie_store::store::{Aside, Expiry, Keyspace, tap};
 use smallvec::SmallVec;
 
 use super::Transaction;
@@ -11,10 +17,6 @@ use super::moving::Move;
 use crate::engine::MANY;
 use crate::engine::records::{COORDINATED, EFFECTS, effects_of};
 use crate::engine::watch::Notice;
-use crate::store::effect::{Effect, Effects, StringEncoding, encode_actor, encode_database};
-use crate::store::events::EventClasses;
-use crate::store::{Aside, Expiry, Keyspace, tap};
-use crate::wal::{LogOffset, RecordHeader};
 
 /// Size of the scratch space, in bytes, that is kept after use.
 const KEPT_BYTES: usize = 64 * 1024;

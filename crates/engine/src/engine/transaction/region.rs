@@ -1,11 +1,11 @@
 //! Reads the seals of the locked partitions, and applies the effects of another region to them.
 
 use coterie_protocol::DatabaseId;
+use coterie_store::store::Half;
+use coterie_store::store::effect::Effect;
+use coterie_store::store::region::{Access, RegionTable};
 
 use super::Transaction;
-use crate::store::Half;
-use crate::store::effect::Effect;
-use crate::store::region::{Access, RegionTable};
 
 impl Transaction<'_> {
     /// Returns whether any of the locked partitions refuses clients' writes.

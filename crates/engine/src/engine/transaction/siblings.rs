@@ -1,12 +1,12 @@
-//! Changes of strings in a database that keeps [siblings](crate::store::siblings).
+//! Changes of strings in a database that keeps [siblings](coterie_store::store::siblings).
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_store::store::Entry;
+use coterie_store::store::effect::{Effect, Kind, StringEncoding, encode_stamp};
+use coterie_store::store::siblings::field_of;
 
 use super::Transaction;
-use crate::store::Entry;
-use crate::store::effect::{Effect, Kind, StringEncoding, encode_stamp};
-use crate::store::siblings::field_of;
 
 /// A write or deletion that supersedes certain values of a string.
 pub struct Replacement<'r> {

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use coterie_base::events::EventClasses;
+use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, Version};
+use coterie_store::store::effect::{Effect, Effects, MalformedEffect};
+use coterie_store::store::intents::phase::committed;
+use coterie_store::store::intents::{Changes, Event, Intent, Intents, Staged};
+use coterie_store::store::{Departure, Entry};
 
 use super::Transaction;
 use super::record::Undo;
 use crate::engine::{Engine, Moment, Notice, Scope};
-use crate::lock::Mutex;
-use crate::store::effect::{Effect, Effects, MalformedEffect};
-use crate::store::events::EventClasses;
-use crate::store::intents::phase::committed;
-use crate::store::intents::{Changes, Event, Intent, Intents, Staged};
-use crate::store::{Departure, Entry};
 
 /// A point in a transaction's effects and notices.
 pub struct Mark {
@@ -174,7 +174,7 @@ impl Transaction<'_> {
 
     /// Keeps keys from expiring before the commit that would prolong their lives (X7).
     pub fn postpone_expiries(&mut self, intent: &mut Intent) {
-        crate::seams::plant!(ExpiresWhilePrepared, return);
+        coterie_base::seams::plant!(ExpiresWhilePrepared, return);
         for (key, databases) in &mut intent.changes {
             for (&database, staged) in databases.iter_mut().filter(|(_, it)| !it.replaces) {
                 let (before, at) = (
@@ -276,12 +276,12 @@ fn interned(name: &str) -> Option<&'static str> {
 mod tests {
     use std::sync::Arc;
 
+    use coterie_store::store::tap::Outlet;
+    use coterie_store::store::{Kind, Walker, element_effect};
+
     use super::*;
     use crate::engine::recovery_tests::{moment, open, wait_for_room};
     use crate::engine::watch::Wanted;
-    use crate::store::Walker;
-    use crate::store::tap::Outlet;
-    use crate::store::{Kind, element_effect};
 
     const DATABASE: DatabaseId = DatabaseId::DEFAULT;
 

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use coterie_config::acl::{Access, AccessRequest};
 use coterie_protocol::{DatabaseId, Request};
 
-use crate::acl::{Access, AccessRequest};
 use crate::executor::spec::key_access::accesses;
 use crate::executor::table::Command;
 use crate::executor::{Flags, KeyFlags, Locks};

@@ -1,8 +1,8 @@
 //! The messages for a denied request, in the words of the reported version of Redis.
 
+use coterie_config::acl::{Denied, Dialect};
 use coterie_protocol::Request;
 
-use crate::acl::{Denied, Dialect};
 use crate::executor::CommandError;
 use crate::executor::table::Command;
 use crate::node::Node;

@@ -13,6 +13,9 @@ mod state;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_config::acl::Denied;
+use coterie_disk::wal::NoRoom;
+use coterie_lua::lua::functions::FunctionFlags;
 use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::{OwnedRequest, Request};
 
@@ -23,11 +26,8 @@ use super::delay::Delay;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags};
 use super::table::{self, Command};
-use crate::acl::Denied;
-use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 use crate::node::metadata_lease::MetadataState;
-use crate::wal::NoRoom;
 use permissions::refuse;
 use resources::{check_resources, is_log_full, surely_fits};
 

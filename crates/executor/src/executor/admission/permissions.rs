@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_config::acl::log::{Context, LogEntry, Reason};
+use coterie_config::acl::{Account, Denied, Dialect, User};
 use coterie_protocol::{DatabaseId, Request};
 
 use super::Source;
 use super::access::Checked;
 use super::denial::{Denial, dialect};
-use crate::acl::log::{Context, LogEntry, Reason};
-use crate::acl::{Account, Denied, Dialect, User};
 use crate::executor::session::Session;
 use crate::executor::session::client_info::describe;
 use crate::executor::table::{self, Command};

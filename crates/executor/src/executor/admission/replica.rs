@@ -3,8 +3,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::clock::now_ns;
+
 use super::Source;
-use crate::clock::now_ns;
 use crate::executor::session::Origin;
 use crate::executor::spec::Flags;
 use crate::executor::{CommandError, CommandResult};

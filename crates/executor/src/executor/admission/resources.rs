@@ -1,19 +1,19 @@
 //! Checks that memory and the write-ahead log have room for a command.
 
+use coterie_disk::wal::NoRoom;
+use coterie_engine::engine::Transaction;
+use coterie_lua::lua::functions::FunctionFlags;
 use coterie_protocol::{OwnedRequest, Request};
+use coterie_replication::replication::ordered::ROOM_BYTES;
+use coterie_store::store::effect::Effect;
 
-use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::routing::router::{MOVING, routing_keys};
 use crate::executor::session::{Session, multi};
 use crate::executor::spec::{Categories, CommandSpec, Flags, Plain};
 use crate::executor::{CommandError, CommandResult, table};
-use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
-use crate::replication::ordered::ROOM_BYTES;
-use crate::store::effect::Effect;
-use crate::wal::NoRoom;
 
 /// Refusal of a command that needs memory when nothing can be evicted.
 pub const OUT_OF_MEMORY: CommandError =
@@ -95,7 +95,7 @@ fn claim_data(node: &Node, transaction: &Transaction<'_>, bytes: usize) -> Comma
     };
     let others_give_way = node.has_memory_limit(&config)
         && (node.engine.tiering().keeps_limit()
-            || config.maxmemory_policy != crate::config::MaxmemoryPolicy::Noeviction);
+            || config.maxmemory_policy != coterie_config::config::MaxmemoryPolicy::Noeviction);
     let excess = if others_give_way { limit / 4 } else { 0 };
     claim(transaction, bytes, |used| match limit.checked_sub(used) {
         Some(free) => free.max(excess),
@@ -104,7 +104,11 @@ fn claim_data(node: &Node, transaction: &Transaction<'_>, bytes: usize) -> Comma
 }
 
 fn machine_bytes() -> u64 {
-    crate::system::total_memory().min(crate::system::calls().memory_limit().unwrap_or(u64::MAX))
+    coterie_base::system::total_memory().min(
+        coterie_base::system::calls()
+            .memory_limit()
+            .unwrap_or(u64::MAX),
+    )
 }
 
 fn claim(

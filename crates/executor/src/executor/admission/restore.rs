@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
 use coterie_protocol::Request;
 
-use crate::engine::backup::UNFINISHED_RESTORE;
 use crate::executor::spec::{Categories, CommandSpec, Flags, Parts};
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;

@@ -1,7 +1,8 @@
 //! Checks a command against the seals of its partitions. Unlike a node's role, those are read under the locks and follow
 //! the log, so no write gets behind one.
 
-use crate::engine::Transaction;
+use coterie_engine::engine::Transaction;
+
 use crate::executor::spec::Flags;
 use crate::executor::{CommandError, CommandResult};
 

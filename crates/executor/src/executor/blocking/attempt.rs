@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_protocol::{Epoch, Request};
+use coterie_replication::replication::Peer;
 
 use super::Patience;
 use crate::executor::admission::{Source, admit};
@@ -25,7 +26,6 @@ use crate::executor::spec::Handler;
 use crate::executor::{CommandError, table};
 use crate::node::Node;
 use crate::node::blocked::Waiting;
-use crate::replication::Peer;
 
 /// Result of an attempt.
 pub enum Attempt {

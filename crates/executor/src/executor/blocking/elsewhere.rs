@@ -4,7 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::topology::BoxFuture;
+use coterie_cluster::transport::CallError;
 use coterie_protocol::{Actor, Epoch, OwnedRequest};
+use coterie_replication::replication::{Operation, Peer};
+use coterie_store::store::{Half, Kind};
 use tokio::time::sleep;
 
 use super::park::{Parked, ended};
@@ -21,10 +25,6 @@ use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, forward};
 use crate::node::Node;
 use crate::node::blocked::{Interest, Waiting};
-use crate::replication::{Operation, Peer};
-use crate::store::{Half, Kind};
-use crate::topology::BoxFuture;
-use crate::transport::CallError;
 
 /// Time beyond [`AWAIT_MAX`] after which a node that has not answered is considered lost.
 const ANSWER_MARGIN: Duration = Duration::from_secs(2);

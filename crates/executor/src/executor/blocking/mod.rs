@@ -1,6 +1,6 @@
 //! Commands that block until there is data: how a handler requests that, how clients wait, and how they are served.
 //!
-//! Every change of a key is noted in [`WaitedKeys`](crate::engine::WaitedKeys). The thread that made the change
+//! Every change of a key is noted in [`WaitedKeys`](coterie_engine::engine::WaitedKeys). The thread that made the change
 //! executes the requests of the waiting clients, in their order, as long as there is data. A request that can't be
 //! executed at once (no room in the log, a pause, another node) is handed over to the task of its client.
 //!
@@ -19,19 +19,19 @@ use std::ops::Range;
 use std::time::Duration;
 
 use coterie_base::working_memory::PoolExhausted;
+use coterie_engine::engine::loads::Missing;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
+use coterie_store::store::{Entry, Kind};
 use tokio::time::Instant;
 
 use super::routing::leader::reaches_majorities;
 use super::session::Origin;
 use super::spec::Flags;
 use super::{Call, CommandError, CommandResult, table};
-use crate::engine::loads::Missing;
 use crate::executor::reply::{Refusal, Status, encoded};
 use crate::node::Node;
 use crate::node::blocked::Interest;
 use crate::node::long_commands::End;
-use crate::store::{Entry, Kind};
 
 pub use elsewhere::Absence;
 pub use park::{UNBLOCKED, ended};

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::{Epoch, OwnedRequest, Request};
+use coterie_replication::replication::{Operation, Peer};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::attempt::{Attempt, Resumed};
@@ -19,12 +21,10 @@ use crate::executor::routing::leader::reaches_majorities;
 use crate::executor::routing::router::Way;
 use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, Deferred, commit, distributed};
-use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::blocked::{End, Interest, Waiting, Wake};
 use crate::node::outstanding::IfDiscarded;
 use crate::node::turns::Taken;
-use crate::replication::{Operation, Peer};
 
 pub const UNBLOCKED: &[u8] = b"UNBLOCKED client unblocked via CLIENT UNBLOCK";
 

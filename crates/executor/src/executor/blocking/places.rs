@@ -12,7 +12,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::lock::{Mutex, place};
 use coterie_base::{clock, strand};
+use coterie_engine::engine::PlaceId;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
 use tokio::sync::oneshot;
@@ -22,9 +24,7 @@ use super::Patience;
 use super::attempt::{Attempt, Resumed};
 use super::park::until;
 use super::serve::{await_woken, serve};
-use crate::engine::PlaceId;
 use crate::executor::session::Session;
-use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::blocked::{Waiting, Wake};
 

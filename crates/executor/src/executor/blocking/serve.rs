@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use coterie_engine::engine::PlaceId;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::{Entry, Kind};
 
 use super::Patience;
 use super::attempt::{Attempt, Resumed};
-use crate::engine::PlaceId;
 use crate::executor::distributed::awaited;
 use crate::executor::session::Session;
 use crate::executor::spec::Flags;
 use crate::executor::table::{self, Registry};
 use crate::node::Node;
 use crate::node::blocked::{Claim, Waiter};
-use crate::store::{Entry, Kind};
 
 /// Maximum number of clients that are served before the thread continues its own work. Those for which there is nothing don't
 /// count: the next turn begins with them again, and would never get past them.

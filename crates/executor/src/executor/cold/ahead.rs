@@ -1,16 +1,16 @@
 //! Reads the cold values of several commands together: those of a pipeline, a transaction or a script's declared keys.
 
+use coterie_engine::engine::Transaction;
+use coterie_engine::engine::loads::Missing;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
+use coterie_store::store::{Entry, Kind};
 
 use super::delay::LOAD_BYTES_MAX;
 use super::{fetch, for_each_value};
-use crate::engine::Transaction;
-use crate::engine::loads::Missing;
 use crate::executor::delay::Delay;
 use crate::executor::distributed::message::{Action, Extent, Invocation, Message};
 use crate::executor::{Call, CommandError, CommandSpec, table};
 use crate::node::Node;
-use crate::store::{Entry, Kind};
 
 /// Number of requests behind a miss whose values are read with it.
 pub const REQUESTS_MAX: usize = 128;

@@ -1,10 +1,11 @@
 //! Loads the cold chunks of module values.
 
+use coterie_store::store::ColdShelf;
+use coterie_store::store::module::Chunk;
+
 use super::shelves::Loader;
 use crate::executor::CommandResult;
 use crate::node::Node;
-use crate::store::ColdShelf;
-use crate::store::module::Chunk;
 
 impl Loader<'_> {
     /// Makes the bytes of chunks readable for as long as their value is locked or held.

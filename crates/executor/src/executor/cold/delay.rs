@@ -1,18 +1,18 @@
 //! Decides how a request gets the values that it has missed: by reading them without locks, or as a long command.
 
+use coterie_disk::tier::ReadError;
+use coterie_engine::engine::Transaction;
+use coterie_engine::engine::loads::Missing;
 use coterie_protocol::Request;
+use coterie_store::store::cold::ColdError;
 
 use super::{miss, unreadable};
-use crate::engine::Transaction;
-use crate::engine::loads::Missing;
 use crate::executor::delay::Delay;
 use crate::executor::offload::needs;
 use crate::executor::session::Session;
 use crate::executor::{CommandError, CommandResult, CommandSpec, Haste};
 use crate::node::Node;
 use crate::node::long_commands::End;
-use crate::store::cold::ColdError;
-use crate::tier::ReadError;
 
 /// Number of loads after which a request reads under its locks. It may follow a chain of keys, or race with writers.
 const LOADS_MAX: u8 = 3;

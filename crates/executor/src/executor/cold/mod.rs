@@ -9,17 +9,17 @@ pub mod delay;
 pub mod shelves;
 mod streams;
 
+use coterie_disk::tier::{Loaded, ReadError};
+use coterie_engine::engine::Transaction;
+use coterie_engine::engine::loads::Missing;
 use coterie_protocol::{DatabaseId, Request};
+use coterie_store::store::cold::ColdError;
 use smallvec::SmallVec;
 
 use super::reply::error_line;
 use super::spec::key_access::{accesses, flags};
 use super::{Call, CommandError, CommandResult, CommandSpec, Flags, Haste, KeyFlags, Wait};
-use crate::engine::Transaction;
-use crate::engine::loads::Missing;
 use crate::node::Node;
-use crate::store::cold::ColdError;
-use crate::tier::{Loaded, ReadError};
 
 /// Size of the values that one command may load however low `maxmemory` is.
 const COMMAND_BYTES_MIN: usize = 64 << 20;

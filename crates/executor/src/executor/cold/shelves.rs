@@ -2,16 +2,16 @@
 
 use std::ops::Range;
 
+use coterie_engine::engine::loads::Missing;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::cold::{ColdError, Wait};
+use coterie_store::store::effect::Effect;
+use coterie_store::store::{Blocks, ColdShelf, Entry, Part, Shelved};
 
 use super::delay::LOAD_BYTES_MAX;
 use super::{COMMAND_BYTES_MIN, check_size, miss, unreadable};
-use crate::engine::loads::Missing;
 use crate::executor::{Call, CommandError, CommandResult};
 use crate::node::{Node, usable_memory};
-use crate::store::cold::{ColdError, Wait};
-use crate::store::effect::Effect;
-use crate::store::{Blocks, ColdShelf, Entry, Part, Shelved};
 
 /// How often a whole value is in memory while a command copies it: loaded, encoded, logged and applied.
 const COPIES: usize = 4;
@@ -95,7 +95,7 @@ impl Loader<'_> {
         }
         if entry
             .module()
-            .is_some_and(|it| it.encoded_bytes_max() > crate::rdb::BYTES_MAX)
+            .is_some_and(|it| it.encoded_bytes_max() > coterie_store::rdb::BYTES_MAX)
         {
             return Err(TOO_LARGE);
         }

@@ -2,9 +2,10 @@
 
 use std::ops::{Bound, Range};
 
+use coterie_store::store::{Fields, Shelved, StreamId, StreamMark, StreamView};
+
 use crate::executor::cold::shelves::Loader;
 use crate::executor::{CommandError, CommandResult};
-use crate::store::{Fields, Shelved, StreamId, StreamMark, StreamView};
 
 impl Loader<'_> {
     /// See [`StreamView::indices`].

@@ -2,9 +2,11 @@
 
 use std::ops::Range;
 
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Transaction;
 use coterie_protocol::{OwnedRequest, PartitionId, Request};
+use coterie_replication::replication::{Replication, Routes};
 
-use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::forward::batching;
 use crate::executor::routing::router::Levels;
@@ -13,8 +15,6 @@ use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags};
 use crate::node::Node;
 use crate::node::outstanding::{HeldReply, IfDiscarded, Led, Outstanding, Read, Subject};
-use crate::replication::{Replication, Routes};
-use crate::wal::LogOffset;
 
 /// Returns the end of the last change that the reply of a command at a leader may be based on.
 #[inline(always)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_protocol::{Request, frame};
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use crate::executor::forward::batch_replies::BatchReplies;
@@ -19,7 +20,6 @@ use crate::executor::working_memory;
 use crate::node::Node;
 use crate::node::outstanding::{Forward, Outstanding};
 use crate::node::reply_memory::TINY_BYTES;
-use crate::store::Half;
 
 /// Size of the replies from which a connection sends them before it collects more. It is the smallest `max-reply-size`, so
 /// the replies of a part never use that up.

@@ -7,7 +7,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_order::NodeSet;
 use coterie_protocol::{Frame, OwnedRequest, Request};
+use coterie_replication::replication::ordered::term_ends::Fate;
+use coterie_replication::replication::{Condition, Replication};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::executor::forward::linearizable::{
@@ -21,9 +24,6 @@ use crate::executor::spec::{Categories, CommandSpec, Flags};
 use crate::executor::{CommandError, table};
 use crate::node::Node;
 use crate::node::outstanding::{IfDiscarded, Led, Outstanding};
-use crate::order::NodeSet;
-use crate::replication::ordered::term_ends::Fate;
-use crate::replication::{Condition, Replication};
 
 /// The decision about a held reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -193,12 +193,12 @@ fn may_block(spec: &CommandSpec, request: Request<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use coterie_disk::wal::LogOffset;
+    use coterie_order::Term;
     use coterie_protocol::{Actor, PartitionId};
 
     use super::Verdict::{Overtaken, Stands, Unknown, Void};
     use super::*;
-    use crate::order::Term;
-    use crate::wal::LogOffset;
 
     const KEPT: Option<Fate> = Some(Fate::Committed);
     const LOST: Option<Fate> = Some(Fate::Discarded);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use coterie_replication::replication::Replication;
 use tokio::time::Instant;
 
 use crate::executor::forward::linearizable::{REPLACED_WITHIN, execute_again};
@@ -9,7 +10,6 @@ use crate::executor::reply::Edit;
 use crate::executor::session::Origin;
 use crate::node::Node;
 use crate::node::outstanding::{Led, Outstanding, Read};
-use crate::replication::Replication;
 
 /// Returns whether nothing stands against sending replies that wait only for commits.
 pub fn is_committed(replication: &Replication, outstanding: &Outstanding) -> bool {

@@ -12,6 +12,8 @@ pub(super) mod walked;
 
 use std::sync::Arc;
 
+use coterie_disk::wal::Durability;
+use coterie_replication::replication::Replication;
 use tokio::time::{Instant, timeout};
 
 use super::forward::batching;
@@ -21,8 +23,6 @@ use super::session::{Origin, Session};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
 use crate::node::request_latency::Phase;
-use crate::replication::Replication;
-use crate::wal::Durability;
 use forwarded::{Collected, Collector, Delivery};
 use read_repair::verify;
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use coterie_cluster::topology;
 use coterie_protocol::OwnedRequest;
+use coterie_replication::replication::{Barrier, ReadKey, Replication};
 use tokio::time::Instant;
 
 use crate::executor::execute_one;
@@ -11,8 +13,6 @@ use crate::executor::reply::{Edit, READ_FAILED, error};
 use crate::executor::session::{Origin, Session};
 use crate::node::Node;
 use crate::node::outstanding::Read;
-use crate::replication::{Barrier, ReadKey, Replication};
-use crate::topology;
 
 /// Compares reads with other replicas. Reads of stale data are executed again on the merged state. That state has to
 /// reach a quorum before they are answered, so that later reads never see older data.

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_disk::wal::LogOffset;
+use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{Partition, View};
 
 use super::conditions::{await_commit, await_own_log};
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Origin;
-use crate::lock::{Mutex, place};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
-use crate::order::Term;
-use crate::store::{Partition, View};
-use crate::wal::LogOffset;
 
 /// A node's data, and the changes that a walk has met in the partitions that it leads.
 pub struct Walked {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{OwnedRequest, Request};
+use coterie_store::store::Kind;
 use futures_util::future::select_all;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
@@ -18,7 +19,6 @@ use crate::executor::session::Origin;
 use crate::executor::table::Registry;
 use crate::executor::{Call, CommandResult, Wait};
 use crate::node::blocked::End;
-use crate::store::Kind;
 
 /// Executes a blocking command.
 pub(super) async fn execute(mut transaction: Transaction, since: Instant) -> Vec<u8> {

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use coterie_engine::engine::links::Links;
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request, RespVersion};
+use coterie_store::store::intents::Changes;
 
 use super::coordinator::{Abort, Attempt};
 use super::is_lcs;
 use super::message::{Action, Extent, Invocation, Output, TOO_MUCH, body};
-use crate::engine::links::Links;
 use crate::executor::forward::scatter::Split;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
 use crate::executor::reply::{error, error_line};
 use crate::executor::spec::Parts;
 use crate::executor::spec::key_access::accesses;
 use crate::executor::{Categories, CommandError, CommandSpec, Flags, KeyFlags, reply_limit, table};
-use crate::store::intents::Changes;
 
 /// A command with the settings of its caller.
 #[derive(Clone)]

@@ -2,9 +2,11 @@
 
 use std::cmp::Reverse;
 
-use coterie_base::seams::{self, FastPath};
+use coterie_base::seams::{self, FastPath, plant};
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
+use coterie_replication::replication::Operation;
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use super::coordinator::{Abort, Attempt};
@@ -15,9 +17,6 @@ use crate::executor::forward::time_limit::time_limit;
 use crate::executor::reply::{OK, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::executor::turns::in_turn;
 use crate::node::distributed::{Breakpoint, Cleanup};
-use crate::replication::Operation;
-use crate::seams::plant;
-use crate::store::Half;
 
 /// Another reply for the client, if the outcome is unknown or the request was executed before.
 type Correction = Option<Vec<u8>>;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_protocol::PartitionId;
+use coterie_store::store::intents::Owner;
 
 use super::courier::Courier;
 use super::fetched::Fetched;
@@ -14,7 +15,6 @@ use crate::executor::CommandError;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
 use crate::executor::reply::{Status, decode, error_line};
 use crate::node::distributed::Running;
-use crate::store::intents::Owner;
 
 /// Why an attempt has ended without any effect.
 pub(super) enum Abort {
@@ -77,7 +77,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     pub fn begin(courier: Courier, birth: (u64, u64)) -> Self {
-        let id = crate::seams::random_range(0..u64::MAX);
+        let id = coterie_base::seams::random_range(0..u64::MAX);
         let coordinator = courier
             .node
             .replication()

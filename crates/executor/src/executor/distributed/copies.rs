@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coterie_engine::engine::links::{Links, Needed};
 use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter, Request};
+use coterie_store::store::intents::Changes;
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
 use super::message::{Action, Extent, Invocation, Output, body};
-use crate::engine::links::{Links, Needed};
 use crate::executor::CommandError;
 use crate::executor::reply::error_line;
-use crate::store::intents::Changes;
 
 /// A statement, a key of the partition that executes it, and its request for that partition.
 pub(super) type Part<'s> = (&'s Statement, &'s [u8], Request<'s>);

@@ -4,7 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::seams::plant;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
+use coterie_store::store::intents::phase::Answer;
 use serde::de::DeserializeOwned;
 
 use super::message::{LOG, Message};
@@ -15,8 +17,6 @@ use crate::executor::turns::in_turn;
 use crate::executor::{Pipeline, execute};
 use crate::node::Node;
 use crate::node::distributed::Cleanup;
-use crate::seams::plant;
-use crate::store::intents::phase::Answer;
 
 /// How long committed transactions are collected before their intents are ended.
 const CLEAN_UP_AFTER: Duration = Duration::from_millis(100);

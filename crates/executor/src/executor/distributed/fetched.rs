@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use coterie_engine::engine::{Moment, Scope};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
+use coterie_store::store::intents::Changes;
 
 use super::command::Statement;
 use super::message::{Action, Unsent};
 use super::tentative::{FETCHED_BYTES_MAX, Tentative};
-use crate::engine::{Moment, Scope};
 use crate::executor::{Call, Haste, Patience};
 use crate::node::Node;
-use crate::store::intents::Changes;
 
 #[derive(Default)]
 pub(super) struct Fetched {

@@ -6,15 +6,15 @@
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_engine::engine::links::Links;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
+use coterie_store::store::intents::{Changes, Event, Owner};
+use coterie_store::store::{byte_string, staged_events};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::links::Links;
 use crate::executor::spec::Awaited;
 use crate::executor::{CommandError, Wait};
 use crate::node::distributed::Progress;
-use crate::store::intents::{Changes, Event, Owner};
-use crate::store::{byte_string, staged_events};
 
 /// The command for messages that log nothing.
 pub const STAGE: &str = "coterie.stage";
@@ -60,7 +60,7 @@ pub(crate) enum Message {
         #[serde(with = "byte_string")]
         reply: Vec<u8>,
     },
-    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](crate::store::intents::phase::Answer).
+    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](coterie_store::store::intents::phase::Answer).
     Resolve(u64),
     /// Ends an intent in any phase.
     Finish { id: u64, commits: bool },

@@ -23,17 +23,17 @@ mod transaction;
 
 use std::sync::Arc;
 
+use coterie_engine::engine::Locked;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, Request};
+use coterie_replication::replication::Operation;
 use tokio::time::Instant;
 
 use super::reply::{error, error_line};
 use super::session::Origin;
 use super::spec::Parts;
 use super::{Categories, CommandError, CommandSpec, Deferred, Flags, Handler, Wait, table};
-use crate::engine::Locked;
 use crate::node::Node;
-use crate::replication::Operation;
 pub(crate) use blocking::awaited;
 pub use blocking::handle_await;
 use command::Statement;
@@ -171,7 +171,7 @@ pub(crate) fn resume(
 /// Checks that no distributed transaction has locked the keys of a request (X1).
 #[cold]
 pub(crate) fn check_locks(
-    transaction: &mut crate::engine::Transaction<'_>,
+    transaction: &mut coterie_engine::engine::Transaction<'_>,
     spec: &CommandSpec,
     request: Request<'_>,
 ) -> Result<(), CommandError> {

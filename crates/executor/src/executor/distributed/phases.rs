@@ -1,16 +1,16 @@
 //! Logs the phases of an intent at its partition's leader: its vote, its outcome and its end.
 
+use coterie_base::seams::plant;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_store::store::effect::Effect;
+use coterie_store::store::intents::phase::{Answer, Instruction, Phase, Transition};
+use coterie_store::store::intents::{Intent, absence};
 
 use super::message::{ABORTED, Handle, MALFORMED, Unsent};
 use super::participant::{LOST, active, answer, append, intents, is_paused};
 use super::tentative::load_for_replay;
 use crate::executor::{Call, CommandError, CommandResult};
-use crate::seams::plant;
-use crate::store::effect::Effect;
-use crate::store::intents::phase::{Answer, Instruction, Phase, Transition};
-use crate::store::intents::{Intent, absence};
 
 /// Votes for a transaction (X3). The request may be a repetition.
 pub(super) fn prepare(

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::intents::Intent;
 
 use super::recovery::may_have_intents;
 use crate::node::Node;
-use crate::store::intents::Intent;
 
 /// Interval at which a reader looks whether they have ended.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
@@ -27,7 +27,7 @@ pub async fn await_prepared<E>(
     is_read: impl Fn(DatabaseId, &[u8]) -> bool,
     check: impl Fn() -> Result<(), E>,
 ) -> Result<(), E> {
-    crate::seams::plant!(ScansPastIntents, return Ok(()));
+    coterie_base::seams::plant!(ScansPastIntents, return Ok(()));
     let matters = |intent: &Intent| {
         (intent.changes.iter()).any(|(key, all)| all.keys().any(|id| is_read(*id, key)))
     };

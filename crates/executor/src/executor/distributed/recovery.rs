@@ -8,7 +8,11 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_order::Term;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Quorum};
+use coterie_replication::replication::Replication;
+use coterie_store::store::intents::phase::{Evidence, Phase};
+use coterie_store::store::intents::{Intents, Owner};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::courier::Courier;
@@ -19,10 +23,6 @@ use crate::executor::forward::time_limit::time_limit;
 use crate::executor::reply::decode;
 use crate::executor::session::{Origin, Session};
 use crate::node::Node;
-use crate::order::Term;
-use crate::replication::Replication;
-use crate::store::intents::phase::{Evidence, Phase};
-use crate::store::intents::{Intents, Owner};
 
 /// Interval of the search.
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -5,13 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_base::aside::detach;
+use coterie_base::seams::has_threads;
+use coterie_lua::lua::functions::FunctionFlags;
 use coterie_protocol::Request;
 use tokio::sync::{mpsc, oneshot};
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
 use super::message::{Action, TOO_MUCH};
-use crate::aside::detach;
 use crate::executor::batch::Batch;
 use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::local::transaction::{CHANGED_BYTES_MAX, Opening, Reach, Unit};
@@ -20,9 +22,7 @@ use crate::executor::routing::router::SPREAD;
 use crate::executor::session::{Message, Origin, Session};
 use crate::executor::spec::ScriptHandler;
 use crate::executor::{CommandError, CommandSpec, Handler, statistics};
-use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
-use crate::seams::has_threads;
 
 /// How much of the wait for a command counts towards `lua-time-limit`. So an endless loop ends, but a contended key does
 /// not make the node busy.

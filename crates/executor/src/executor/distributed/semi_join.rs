@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
+use coterie_store::store::effect::{Effect, Effects};
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
@@ -11,7 +12,6 @@ use super::message::{Action, Extent, Output, TOO_MUCH};
 use crate::executor::Flags;
 use crate::executor::local::transaction::CHANGED_BYTES_MAX;
 use crate::executor::reply::error_line;
-use crate::store::effect::{Effect, Effects};
 
 /// Size in bytes up to which copying a source is cheaper than another round.
 const SMALL_BYTES: u64 = 16 * 1024;

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
+use coterie_engine::engine::Transaction;
+use coterie_engine::engine::links::{Linking, Links, StagedLinks};
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
+use coterie_store::store::effect::Effects;
+use coterie_store::store::intents::{Changes, Event, KeySet, Staged};
+use coterie_store::store::{Entry, Kind};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
-use crate::engine::Transaction;
-use crate::engine::links::{Linking, Links, StagedLinks};
 use crate::executor::admission::resources::check_growth;
 use crate::executor::cold::ahead::pin_actions;
 use crate::executor::local::handler::prepare_data;
@@ -18,9 +21,6 @@ use crate::executor::reply_limit::{self, Budget};
 use crate::executor::working_memory::reserve;
 use crate::executor::{Call, CommandError, CommandResult, Flags, Handler, Patience, table};
 use crate::node::reply_memory::ReplyMemory;
-use crate::store::effect::Effects;
-use crate::store::intents::{Changes, Event, KeySet, Staged};
-use crate::store::{Entry, Kind};
 
 /// A key gets a working copy once steps have replayed more bytes than it has, and at least this many.
 const REPLAYED_BYTES_MIN: usize = 4096;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use coterie_protocol::internal::unit;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter};
+use coterie_replication::replication::Operation;
 use tokio::time::Instant;
 
 use super::command::Statement;
@@ -23,7 +24,6 @@ use crate::executor::session::multi::{WATCHED, watched_state};
 use crate::executor::session::{Message, Origin, Session};
 use crate::executor::{CommandError, Handler, statistics, table};
 use crate::node::Node;
-use crate::replication::Operation;
 
 /// Interval of the attempts while a participant is paused.
 const PAUSED_RETRY: Duration = Duration::from_millis(100);
@@ -137,7 +137,10 @@ impl Transaction {
             true => node.distributed.scripts.acquire().await.ok(),
             false => None,
         };
-        let birth = (node.now_ms(), crate::seams::random_range(0..u64::MAX));
+        let birth = (
+            node.now_ms(),
+            coterie_base::seams::random_range(0..u64::MAX),
+        );
         let (mut contended, mut failures, mut is_retry) = (None, 0, false);
         let mut is_stepwise = false;
         loop {

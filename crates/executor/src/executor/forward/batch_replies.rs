@@ -5,6 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::internal::batch::{first_request, read_ends};
+use coterie_replication::replication::Operation;
+use coterie_replication::replication::ordered::Partitions;
 use tokio::time::Instant;
 
 use super::linearizable::{await_answer, renew, retry_unless_final, unanswered};
@@ -15,8 +17,6 @@ use crate::executor::routing::router::MOVING;
 use crate::executor::session::Origin;
 use crate::node::Node;
 use crate::node::forward_batch::{Batched, ForwardBatch};
-use crate::replication::Operation;
-use crate::replication::ordered::Partitions;
 
 /// Number of times that the rest of a batch is sent again after a retry. Otherwise, its bytes could be sent for each request.
 const RESENDS_MAX: u8 = 4;

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
+use coterie_order::Term;
 use coterie_protocol::internal::batch::{Head, put_ends, put_item};
 use coterie_protocol::internal::execute;
 use coterie_protocol::{DatabaseId, PartitionId, Request};
+use coterie_replication::replication::ordered::Leader;
+use coterie_replication::replication::{Operation, Peer, Replication, Routes};
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use super::time_limit::request_bytes;
@@ -19,10 +23,6 @@ use crate::executor::spec::{CommandSpec, Flags, Handler, Locks};
 use crate::node::Node;
 use crate::node::forward_batch::{Batched, ForwardBatch};
 use crate::node::outstanding::{Outstanding, Subject};
-use crate::order::Term;
-use crate::replication::ordered::Leader;
-use crate::replication::{Operation, Peer, Replication, Routes};
-use crate::store::Half;
 
 /// Size in bytes from which a batch is full, and a request is sent by itself.
 pub(crate) const BYTES_MAX: usize = 512 * 1024;

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::{CallError, SendError};
 use coterie_protocol::OwnedRequest;
+use coterie_replication::replication::routes::is_available;
 use tokio::time::Instant;
 
 use super::time_limit::is_overdue;
-use crate::executor::distributed;
-use crate::executor::execute_one;
 use crate::executor::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::executor::session::{Origin, Session};
+use crate::executor::{distributed, execute_one};
 use crate::node::Node;
 use crate::node::outstanding::Forward;
-use crate::replication::routes::is_available;
-use crate::transport::{CallError, SendError};
 
 /// Reply to a write that was never sent to a node.
 const NOT_WRITTEN: &[u8] = b"NOREPLICAS Not enough good replicas to write.";

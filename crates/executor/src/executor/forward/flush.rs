@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use coterie_base::databases::Databases;
+use coterie_cluster::topology::Policy;
+use coterie_disk::wal::NoRoom;
+use coterie_engine::engine::Scope;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Request};
+use coterie_store::store::effect::Effect;
 
 use super::scatter::{combine, doubt, everywhere, scanned};
-use crate::engine::Scope;
 use crate::executor::admission::seal::SEALED;
 use crate::executor::commit::conditions::await_commit;
 use crate::executor::reply::{OK, Status, WRITE_UNKNOWN, cleared_only, error};
@@ -14,10 +18,6 @@ use crate::executor::session::{Origin, Session};
 use crate::executor::{CommandError, CommandResult, Deferred, commit};
 use crate::node::Node;
 use crate::node::outstanding::Outstanding;
-use crate::store::Databases;
-use crate::store::effect::Effect;
-use crate::topology::Policy;
-use crate::wal::NoRoom;
 
 /// Databases that the same nodes clear.
 pub struct Pass {

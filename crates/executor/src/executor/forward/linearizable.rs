@@ -4,7 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::transport::CallError;
+use coterie_order::Term;
 use coterie_protocol::OwnedRequest;
+use coterie_replication::replication::ordered::Leader;
+use coterie_replication::replication::{Operation, Peer};
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use super::time_limit::{is_overdue, time_limit};
@@ -16,11 +21,6 @@ use crate::executor::spec::Flags;
 use crate::executor::{CommandError, distributed, execute_one, table};
 use crate::node::Node;
 use crate::node::outstanding::Forward;
-use crate::order::Term;
-use crate::replication::ordered::Leader;
-use crate::replication::{Operation, Peer};
-use crate::store::Half;
-use crate::transport::CallError;
 
 /// Additional time for a request whose leader was lost: another one has to be found first.
 pub(crate) const REPLACED_WITHIN: Duration = Duration::from_millis(500);

@@ -17,7 +17,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::topology::BoxFuture;
+use coterie_cluster::transport::{CallError, Service};
 use coterie_protocol::{Epoch, OwnedRequest, PartitionId, Request, RespVersion};
+use coterie_replication::replication::{Operation, Peer, wire};
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use super::admission::permissions;
@@ -26,10 +30,6 @@ use super::session::{Origin, Session};
 use super::spec::{CommandSpec, Handler};
 use crate::node::Node;
 use crate::node::outstanding::Forward;
-use crate::replication::{Operation, Peer, wire};
-use crate::store::Half;
-use crate::topology::BoxFuture;
-use crate::transport::{CallError, Service};
 use time_limit::{request_bytes, tolerance};
 
 /// Returns whether a request must wait because too many are under way to a node, or in its partition.

@@ -6,10 +6,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::databases::Databases;
+use coterie_base::lock::Mutex;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{
     Epoch, OwnedRequest, PartitionId, ReplyWriter, Request, RespVersion, frame,
 };
+use coterie_replication::replication::{Operation, Peer, Replication};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -23,11 +26,8 @@ use crate::executor::routing::leader::have_majorities;
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::{CommandSpec, Flags, Parts};
 use crate::executor::{CommandError, Deferred, execute_one};
-use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::cluster_view::masters::{own_share, scanned_share};
-use crate::replication::{Operation, Peer, Replication};
-use crate::store::Databases;
 
 /// Number of attempts to execute a part whose node has failed, unless a majority is electing another leader.
 const TRIES: u32 = 30;

@@ -1,10 +1,10 @@
 //! Lets scripts run on a node that does not have them in its cache.
 
+use coterie_lua::lua::{Digest, digest_of};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, Request};
 
 use crate::executor::CommandError;
-use crate::lua::{Digest, digest_of};
 use crate::node::Node;
 
 /// Reply to a request for an unknown script.

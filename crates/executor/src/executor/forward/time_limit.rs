@@ -5,12 +5,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use coterie_cluster::transport::sending_time;
 use coterie_protocol::Request;
+use coterie_replication::replication::Peer;
 use tokio::time::{Instant, timeout_at};
 
 use crate::node::Node;
-use crate::replication::Peer;
-use crate::transport::sending_time;
 
 /// Interval at which a reply is checked for being overdue, once its time limit has passed.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

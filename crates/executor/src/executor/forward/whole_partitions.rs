@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use coterie_base::clock::now_ns;
+use coterie_cluster::topology::Policy;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_replication::replication::ordered::Leader;
+use coterie_replication::replication::routes::{Route, Routes};
+use coterie_replication::replication::{Peer, Replication};
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use super::flush::Pass;
 use super::time_limit::time_limit;
-use crate::clock::now_ns;
 use crate::executor::session::{Consistency, Origin};
 use crate::node::Node;
-use crate::replication::ordered::Leader;
-use crate::replication::routes::{Route, Routes};
-use crate::replication::{Peer, Replication};
-use crate::store::Half;
-use crate::topology::Policy;
 
 /// See the module.
 pub struct WholePartitions {

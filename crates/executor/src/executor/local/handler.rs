@@ -1,10 +1,10 @@
 //! Calls the handler of a command, within the limit of its reply.
 
+use coterie_engine::engine::Transaction;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
 use super::Data;
 use super::transaction::Opening;
-use crate::engine::Transaction;
 use crate::executor::admission::resources::record_bytes;
 use crate::executor::admission::seal;
 use crate::executor::offload::Haste;

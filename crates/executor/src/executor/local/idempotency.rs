@@ -1,19 +1,19 @@
 //! Executes a request on an ordered partition exactly once, also if it is sent again because its reply was lost.
 
+use coterie_engine::engine::Transaction;
 use coterie_protocol::internal::request_id::NO_ID;
 use coterie_protocol::{DatabaseId, Request};
+use coterie_replication::replication::Operation;
+use coterie_store::store::Known;
+use coterie_store::store::effect::{Effect, OperationId, OperationKind};
 use smallvec::SmallVec;
 
-use crate::engine::Transaction;
 use crate::executor::reply::REPLY_LOST;
 use crate::executor::routing::router::Levels;
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, key_access};
 use crate::executor::{CommandError, CommandResult, table};
 use crate::node::Node;
-use crate::replication::Operation;
-use crate::store::Known;
-use crate::store::effect::{Effect, OperationId, OperationKind};
 
 const UNKNOWN: CommandError = CommandError::line(REPLY_LOST);
 
@@ -146,7 +146,7 @@ impl Once {
 
     /// Records with the changes of a transaction that the request has made them, and its reply unless that is empty.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
-        crate::seams::plant!(ForgetsOperation, return);
+        coterie_base::seams::plant!(ForgetsOperation, return);
         if self.is_recorded(transaction) {
             let delta = transaction.encode_reply(&self.key, reply);
             let recorded = (self.operation.id.number, delta.as_deref().unwrap_or(reply));

@@ -5,12 +5,14 @@ mod commands;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_config::config::Config;
+use coterie_disk::wal::MAX_PAYLOAD;
+use coterie_engine::engine::links::Linking;
+use coterie_engine::engine::{Scope, Transaction};
 use coterie_protocol::{DatabaseId, PartitionId, Request};
+use coterie_store::store::Store;
 
 use super::idempotency::Once;
-use crate::config::Config;
-use crate::engine::links::Linking;
-use crate::engine::{Scope, Transaction};
 use crate::executor::admission::resources::record_bytes;
 use crate::executor::admission::{Source, admit};
 use crate::executor::batch::Batch;
@@ -28,8 +30,6 @@ use crate::executor::statistics::Pending;
 use crate::executor::table::Command;
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
-use crate::store::Store;
-use crate::wal::MAX_PAYLOAD;
 
 /// Size of a unit's changes in bytes beyond which further writes are refused. A log record can't be larger, and one
 /// more command may add the largest possible value.

@@ -8,8 +8,11 @@ pub mod narrowing;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_base::aside::try_aside;
+use coterie_base::seams::has_threads;
 use coterie_base::working_memory::Overdraft;
 use coterie_protocol::{OwnedRequest, Request};
+use coterie_store::store::Weighed;
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
 
@@ -22,11 +25,8 @@ use super::routing::router::routing_keys;
 use super::session::{Session, multi};
 use super::spec::{CommandSpec, Flags, Handler};
 use super::{CommandError, CommandResult};
-use crate::aside::try_aside;
 use crate::node::Node;
 use crate::node::long_commands::{Needs, Running};
-use crate::seams::has_threads;
-use crate::store::Weighed;
 use narrowing::Held;
 
 /// A worker goes through this many elements, or bytes, in about a millisecond.
@@ -227,12 +227,12 @@ pub async fn run_aside<R: Send + 'static>(
         std::mem::take(out),
     ));
     // Other runtimes use their pools of threads for more urgent work, too.
-    let gives_way = crate::wakeups::is_worker();
+    let gives_way = coterie_base::wakeups::is_worker();
     let done = try_aside(move || {
         running.iter().for_each(Running::enter);
         let _held = (running, thread);
         if gives_way {
-            crate::wal::priority::give_way();
+            coterie_disk::wal::priority::give_way();
         }
         let haste = std::mem::replace(&mut lent.0.haste, Haste::Aside(request));
         let result = work(&node, &mut lent.0, &mut lent.1);

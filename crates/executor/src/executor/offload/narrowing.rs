@@ -1,9 +1,9 @@
 //! Executes requests beside a long command: in its partitions, on other keys than its own.
 
+use coterie_engine::engine::{Beside, Moment, Scope, Transaction};
 use coterie_protocol::PartitionId;
 
 use super::Haste;
-use crate::engine::{Beside, Moment, Scope, Transaction};
 use crate::executor::CommandError;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;

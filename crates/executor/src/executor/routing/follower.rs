@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use coterie_base::events::EventClasses;
+use coterie_cluster::topology::Quorum;
+use coterie_config::config::Config;
+use coterie_engine::engine::Transaction;
+use coterie_order::Term;
 use coterie_protocol::{PartitionId, Request};
+use coterie_replication::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
+use coterie_replication::replication::{Replication, Routes};
+use coterie_store::store::{Half, Partition};
 
 use super::Routed;
 use super::router::Levels;
-use crate::config::Config;
-use crate::engine::Transaction;
 use crate::executor::batch::Batch;
 use crate::executor::delay::Delay;
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags, Handler, KeyFlags, KeySpec, Locks};
 use crate::node::Node;
-use crate::order::Term;
-use crate::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
-use crate::replication::{Replication, Routes};
-use crate::store::events::EventClasses;
-use crate::store::{Half, Partition};
-use crate::topology::Quorum;
 
 /// Number of arguments from which a read would hold up the leader's changes at a follower.
 const ARGUMENTS_MAX: usize = 4096;
@@ -54,7 +54,7 @@ impl FollowerReads {
 
     /// Notes a request that may take effect on another node. Later reads need a read index from after it (F5).
     pub(super) fn interrupt(&mut self) {
-        crate::seams::plant!(OvertakesOwnWrite, return);
+        coterie_base::seams::plant!(OvertakesOwnWrite, return);
         if let FollowerReads::Asked(_) | FollowerReads::Queried(_) = self {
             self.renew();
         }
@@ -124,7 +124,7 @@ pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, config: &Co
 /// Returns whether an earlier request of a client may not have taken effect yet (F5).
 #[inline]
 fn follows_open_request(session: &Session) -> bool {
-    crate::seams::plant!(OvertakesOwnWrite, return false);
+    coterie_base::seams::plant!(OvertakesOwnWrite, return false);
     session.outstanding.orders_commands() || !session.outstanding.changed.is_empty()
 }
 
@@ -189,7 +189,7 @@ pub(super) fn route(
 /// Returns whether a read has no key after its first. Outside a group, only the leader reads several together (F7).
 #[inline]
 fn has_no_more_keys(mut others: impl Iterator<Item = PartitionId>) -> bool {
-    crate::seams::plant!(ReadsPastLaterIntents, return true);
+    coterie_base::seams::plant!(ReadsPastLaterIntents, return true);
     others.next().is_none()
 }
 
@@ -203,7 +203,7 @@ pub(crate) fn has_index(batch: &Batch, ticket: Ticket, partition: PartitionId) -
 /// Returns the time at which a read sees its keys, in Unix milliseconds (F3).
 #[inline]
 pub(crate) fn time_of(freshness: Freshness, batch: &Batch) -> u64 {
-    crate::seams::plant!(ReadsByOwnClock, return batch.moment.now_ms);
+    coterie_base::seams::plant!(ReadsByOwnClock, return batch.moment.now_ms);
     match (freshness, &batch.read_index) {
         (Freshness::Linearizable, Some(index)) => index.time_ms,
         _ => batch.moment.now_ms,
@@ -232,7 +232,7 @@ pub(crate) fn may_read<'k>(
 /// Returns whether the locked partitions have all committed changes, and no others (F2, F4).
 #[inline]
 fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transaction<'_>) -> bool {
-    crate::seams::plant!(ReadsPastIntents, return true);
+    coterie_base::seams::plant!(ReadsPastIntents, return true);
     let is_complete = replication.is_group_complete();
     !transaction.is_replicated()
         && (transaction.partitions())
@@ -254,7 +254,7 @@ fn any_is_due<'k>(
     transaction: &Transaction<'_>,
     mut keys: impl Iterator<Item = &'k [u8]>,
 ) -> bool {
-    crate::seams::plant!(ReadsByOwnClock, return false);
+    coterie_base::seams::plant!(ReadsByOwnClock, return false);
     let moment = transaction.moment();
     let by_ms = index.horizon_ms.max(moment.now_ms);
     keys.any(|key| transaction.is_due(moment.database, key, by_ms))

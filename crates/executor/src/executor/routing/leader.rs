@@ -1,17 +1,17 @@
 //! Routes a command to the leader of its partition, and finds the quorum that must acknowledge it.
 
+use coterie_cluster::topology;
+use coterie_order::NodeSet;
 use coterie_protocol::{OwnedRequest, PartitionId, Request};
+use coterie_replication::replication::Replication;
+use coterie_replication::replication::ordered::Leader;
+use coterie_replication::replication::routes::{self, Route, WriteQuorums};
 
 use super::follower::{Freshness, accepts_stale, is_plain_read};
 use super::router::{Levels, NO_KEY, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way, uses_any_key};
 use crate::executor::session::Origin;
 use crate::executor::{CommandError, CommandSpec, table};
 use crate::node::Node;
-use crate::order::NodeSet;
-use crate::replication::Replication;
-use crate::replication::ordered::Leader;
-use crate::replication::routes::{self, Route, WriteQuorums};
-use crate::topology;
 
 impl Router<'_> {
     /// Routes a read of a client that accepts stale data to this replica. A leader answers it like any other, since it may

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::events::EventClasses;
 use coterie_protocol::Request;
+use coterie_replication::replication::Routes;
 
 use crate::executor::session::Session;
 use crate::executor::spec::{CommandSpec, Flags, Handler};
 use crate::node::Node;
-use crate::replication::Routes;
-use crate::store::events::EventClasses;
 
 /// Returns whether a request without keys must wait for the earlier replies, because it may announce their writes.
 pub(super) fn follows_writes(

@@ -10,7 +10,11 @@ pub mod whole_replica;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::topology;
+use coterie_order::Term;
 use coterie_protocol::{PartitionId, Request};
+use coterie_replication::replication::peers::OWN;
+use coterie_replication::replication::{EpochGuard, Peer, Replication, Routes};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::attempt::{Context, Found};
@@ -23,10 +27,6 @@ use super::spec::{Categories, CommandSpec, Flags, Handler};
 use super::{CommandError, distributed};
 use crate::node::Node;
 use crate::node::outstanding::{Order, Step, Subject};
-use crate::order::Term;
-use crate::replication::peers::OWN;
-use crate::replication::{EpochGuard, Peer, Replication, Routes};
-use crate::topology;
 use follower::{FollowerReads, Freshness};
 use router::{Levels, Router, Way, not_led};
 

@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
+use coterie_base::databases::Databases;
+use coterie_cluster::topology::Policy;
+use coterie_engine::engine::Transaction;
+use coterie_order::Term;
 use coterie_protocol::{PartitionId, Request, Slot};
+use coterie_replication::replication::peers::OWN;
+use coterie_replication::replication::routes::{self, Route, Routes, WriteQuorums};
+use coterie_replication::replication::{Peer, Quorum, Replication};
+use coterie_store::store::{Half, Store};
 
 use super::follower::Freshness;
-use crate::engine::Transaction;
 use crate::executor::batch::Batch;
-use crate::executor::distributed;
 use crate::executor::local::idempotency::allow_unrecorded;
 use crate::executor::session::multi::Queue;
 use crate::executor::session::{Origin, Session};
 use crate::executor::spec::{CommandSpec, Flags, Handler, Parts};
-use crate::executor::{CommandError, CommandResult};
+use crate::executor::{CommandError, CommandResult, distributed};
 use crate::node::Node;
 use crate::node::endpoints::Endpoints;
-use crate::order::Term;
-use crate::replication::peers::OWN;
-use crate::replication::routes::{self, Route, Routes, WriteQuorums};
-use crate::replication::{Peer, Quorum, Replication};
-use crate::store::{Databases, Half, Store};
-use crate::topology::Policy;
 
 /// Refusal of a write before anything was done (I3).
 pub(crate) const NO_REPLICAS: CommandError =

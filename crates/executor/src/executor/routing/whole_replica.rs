@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_order::Committed;
 use coterie_protocol::PartitionId;
+use coterie_replication::replication::Replication;
+use coterie_replication::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
 
 use super::follower::{self, FollowerReads};
 use crate::executor::session::{Origin, Session};
 use crate::node::Node;
-use crate::order::Committed;
-use crate::replication::Replication;
-use crate::replication::ordered::{Asked, Leader, ReadIndex, Ticket};
 
 /// Any partition stands for the group.
 const FIRST: PartitionId = PartitionId(0);

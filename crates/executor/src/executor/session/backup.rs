@@ -6,15 +6,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
+use coterie_disk::wal::checkpoint::CheckpointError;
+use coterie_disk::wal::{Hold, LogOffset};
+use coterie_engine::engine::backup::BasePart;
 use coterie_protocol::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::engine::backup::BasePart;
-use crate::lock::Mutex;
 use crate::node::Node;
-use crate::wal::checkpoint::CheckpointError;
-use crate::wal::{Hold, LogOffset};
 
 /// Size of the pieces in which bytes are fetched.
 pub const PIECE_BYTES: usize = 1 << 20;

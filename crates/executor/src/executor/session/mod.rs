@@ -8,20 +8,20 @@ pub mod replica;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use coterie_base::databases::Databases;
+use coterie_config::acl::Account;
+use coterie_disk::wal::LogOffset;
 use coterie_protocol::{DatabaseId, PartitionId, Request, RespVersion};
+use coterie_replication::replication::Operation;
 
 use super::offload::Haste;
 use super::routing::follower::FollowerReads;
 use super::spec::{CommandSpec, Flags};
-use crate::acl::Account;
 use crate::node::clients::Client;
 use crate::node::monitor::Monitor;
 use crate::node::outstanding::Outstanding;
 use crate::node::pubsub::{Subscriptions, Topic};
 use crate::node::tracking::Tracked;
-use crate::replication::Operation;
-use crate::store::Databases;
-use crate::wal::LogOffset;
 use backup::Reading;
 use multi::{Queue, Watched};
 use replica::Handshake;

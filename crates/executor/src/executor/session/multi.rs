@@ -13,8 +13,7 @@ use crate::executor::batch::Batch;
 use crate::executor::forward::batching;
 use crate::executor::forward::time_limit::request_bytes;
 use crate::executor::routing::router::check_queued;
-use crate::executor::spec::Databases;
-use crate::executor::spec::{CommandSpec, Flags, Handler};
+use crate::executor::spec::{CommandSpec, Databases, Flags, Handler};
 use crate::executor::table::{self, Command};
 use crate::executor::{CommandError, CommandResult};
 use crate::node::Node;
@@ -108,7 +107,7 @@ pub struct Watched {
     pub seen: Seen,
 }
 
-/// A key's fingerprint; see [`crate::engine::Transaction::fingerprint`].
+/// A key's fingerprint; see [`coterie_engine::engine::Transaction::fingerprint`].
 pub enum Seen {
     /// Fingerprint on this node.
     Here(u64),

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use coterie_store::rdb::StreamFormat;
+use coterie_store::rdb::export::Format;
+use coterie_store::rdb::tap::AmbiguousStreams;
 use tokio::sync::mpsc;
 
 use crate::node::feed::Replica;
 use crate::node::region_link::HeardBarrier;
-use crate::rdb::StreamFormat;
-use crate::rdb::export::Format;
-use crate::rdb::tap::AmbiguousStreams;
 
 /// State of a connection that is a replica, or is about to become one.
 #[derive(Default)]

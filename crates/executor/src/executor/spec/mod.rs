@@ -12,11 +12,11 @@ mod spread;
 
 use bitflags::bitflags;
 use coterie_config::config::Config;
+use coterie_lua::lua::functions::FunctionFlags;
 use coterie_protocol::Request;
 
 use super::local::transaction::{Opening, Unit};
 use super::{Call, CommandError, CommandResult, Control, Deferred};
-use crate::lua::functions::FunctionFlags;
 use crate::node::Node;
 
 pub use builder::{command, container};

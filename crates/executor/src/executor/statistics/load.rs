@@ -1,9 +1,9 @@
 //! Weighs executed commands: their sizes for `COMMANDLOG`, and their load for `HOTKEYS` and `CLUSTER SLOT-STATS`.
 
+use coterie_config::config::Config;
 use coterie_protocol::{Request, Slot};
 
 use super::redaction::redacted;
-use crate::config::Config;
 use crate::executor::spec::{CommandSpec, Flags};
 use crate::executor::table;
 use crate::node::Node;

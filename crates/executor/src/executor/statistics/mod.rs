@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use coterie_base::working_memory::SMALL_BYTES;
+use coterie_config::config::Config;
 use coterie_protocol::{OwnedRequest, Request, frame};
 
 use super::batch::Batch;
@@ -19,7 +20,6 @@ use super::session::{Origin, Session};
 use super::spec::{Categories, CommandSpec, Flags, Handler};
 use super::table::{self, Command};
 use super::{Deferred, reply_limit};
-use crate::config::Config;
 use crate::executor::admission::resources::record_bytes;
 use crate::node::clients::{Charge, Client};
 use crate::node::request_latency::Phase;

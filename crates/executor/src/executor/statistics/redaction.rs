@@ -1,8 +1,8 @@
 //! Hides passwords in the arguments of commands that others can see (`SLOWLOG`, `MONITOR`).
 
+use coterie_config::config::Config;
 use coterie_protocol::Request;
 
-use crate::config::Config;
 use crate::executor::spec::{CommandSpec, Secrets};
 
 /// Text shown in place of a secret.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coterie_base::lock::Mutex;
 use tokio::sync::Notify;
 
 use super::Client;
-use crate::lock::Mutex;
 use crate::node::client_totals::{BufferTotals, StateCounts};
 
 /// All connections, by id.

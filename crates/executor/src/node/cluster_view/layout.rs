@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use coterie_config::config::Layout;
 use coterie_protocol::{NodeId, PartitionId};
 
 use super::{ClusterView, Liveness};
-use crate::config::Layout;
 use crate::node::Node;
 
 /// How far a cluster has come toward its layout.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicUsize;
 
-use crate::lock::Mutex;
+use coterie_base::lock::Mutex;
 use tokio::time::timeout_at;
 
 use super::*;

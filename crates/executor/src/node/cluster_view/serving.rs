@@ -1,10 +1,10 @@
 //! What clients can do through a node now, partition by partition. It depends on the replicas that answer, the quorums
 //! of the policy, and the node's own log.
 
+use coterie_cluster::topology::{MemberState, Placement, Policy};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId, Quorum};
 
 use super::{ClusterView, Liveness};
-use crate::topology::{MemberState, Placement, Policy};
 
 /// Availability of a partition, for databases with the same policy as database 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_u64;
+use coterie_store::rdb::export::Format;
+use coterie_store::store::tap::{Told, put_argument};
 
 use super::{Module, Replica};
-use crate::rdb::export::Format;
-use crate::store::tap::{Told, put_argument};
 
 /// A part of the stream.
 #[derive(Default)]

@@ -9,17 +9,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
+use coterie_base::lock::{Mutex, place};
 use coterie_base::seams::watch;
+use coterie_store::rdb::StreamFormat;
+use coterie_store::rdb::export::Format;
+use coterie_store::rdb::tap::AmbiguousStreams;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Node;
 use super::clients::Client;
 use super::cluster_view::ClusterView;
-use crate::lock::{Mutex, place};
-use crate::rdb::StreamFormat;
-use crate::rdb::export::Format;
-use crate::rdb::tap::AmbiguousStreams;
 use backlog::Backlog;
 pub use backlog::{Audience, Chunk, Writer, take_argument};
 pub use modules::Module;
@@ -124,8 +124,8 @@ pub struct Begun {
     /// The offset from which the stream has the changes that the copy lacks.
     pub offset: u64,
     /// The nodes that have its keys; `None` for this one.
-    pub leaders: Vec<Option<Arc<crate::replication::Peer>>>,
-    pub libraries: Arc<crate::lua::functions::Libraries>,
+    pub leaders: Vec<Option<Arc<coterie_replication::replication::Peer>>>,
+    pub libraries: Arc<coterie_lua::lua::functions::Libraries>,
 }
 
 #[derive(Default)]

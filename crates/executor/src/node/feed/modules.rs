@@ -3,8 +3,9 @@
 //! A *probe* asks for three acknowledgements, the second in a transaction with a command of the module. A replica that does
 //! not know the command discards the transaction, and so acknowledges the first and third offsets with none between.
 
+use coterie_store::rdb::{module_type, module_version};
+
 use super::{Chunk, Writer};
-use crate::rdb::{module_type, module_version};
 
 /// Stands for the name of a missing key in the command of a probe.
 const KEY: &[u8] = b"<key>";
@@ -166,7 +167,7 @@ impl Probe {
         // A user's key of another type would make the command fail, which a replica logs as critical.
         let key = format!(
             "coterie:probe:{:016x}",
-            crate::seams::random_range(0..u64::MAX)
+            coterie_base::seams::random_range(0..u64::MAX)
         );
         let words = module
             .command

@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use coterie_protocol::DatabaseId;
+use coterie_store::store::marks::Subscription;
 
 use super::Node;
-use crate::store::marks::Subscription;
 pub use catalog::{Catalog, IndexName, StoredIndex};
 pub use lexicon::{Groups, Lexicon, SearchMetadata, Words};
 

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
+use coterie_base::lock::{Mutex, place};
+use coterie_base::system::processor::Times;
 use coterie_protocol::Slot;
 
 use super::Load;
 use super::heaviest::Heaviest;
-use crate::lock::{Mutex, place};
-use crate::system::processor::Times;
 
 /// Number of parts of a collection. A thread always counts in the same one, so threads don't wait for each other.
 const PARTS: usize = 64;

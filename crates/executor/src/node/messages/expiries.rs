@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
+use coterie_store::store::{Discards, Half};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use crate::store::{Discards, Half};
 
 /// Events that are not below a watermark may take this many times the room of [`Events::KEPT`].
 pub(super) const BURST_FACTOR: usize = 64;

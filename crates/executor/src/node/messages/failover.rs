@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::events::EventClasses;
+use coterie_engine::engine::{Notice, Report, Role};
+use coterie_order::Term;
 use coterie_protocol::PartitionId;
+use coterie_replication::replication::peers::NodeSet;
+use coterie_replication::replication::{Barrier, Replication};
+use coterie_store::store::{Departure, Discards, ExpiryDetail, Half};
 
 use super::TURN_BYTES;
 use super::expiries::{Events, Recent, Source};
 use super::gate::Gate;
-use crate::engine::{Notice, Report, Role};
 use crate::node::Node;
-use crate::order::Term;
-use crate::replication::peers::NodeSet;
-use crate::replication::{Barrier, Replication};
-use crate::store::events::EventClasses;
-use crate::store::{Departure, Discards, ExpiryDetail, Half};
 
 /// The leaders of all partitions at the last look.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(super) struct KnownLeaders {
 pub async fn follow_up_expiries(node: Arc<Node>) {
     loop {
         let hz = node.config.load().hz.max(1);
-        crate::clock::next_tick(Duration::from_secs(1) / hz).await;
+        coterie_base::clock::next_tick(Duration::from_secs(1) / hz).await;
         if let Some(replication) = node.others() {
             for recent in node.inherit_expiries(replication) {
                 node.repeat_expiries(recent).await;
@@ -205,7 +205,7 @@ pub(super) fn is_sender(replication: &Replication, (partition, half): Source) ->
 /// Returns whether this replica has discarded changes since some expiries. The leader's history may lack them, and
 /// prolong their keys. An election alone is no reason: its winner may hand the partition on before it has sent them.
 fn is_superseded(replication: &Replication, (partition, half): Source, since: Discards) -> bool {
-    crate::seams::plant!(KeepsDivergedExpiries, return false);
+    coterie_base::seams::plant!(KeepsDivergedExpiries, return false);
     let departed = replication.engine.store().departed();
     half == Half::Ordered && departed.has_discarded_since(partition, since)
 }

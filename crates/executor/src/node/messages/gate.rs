@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use coterie_engine::engine::{Basis, Notice, Report, Role};
+use coterie_replication::replication::routes::is_available;
+use coterie_replication::replication::{Barrier, Replication};
 use tokio::time::Instant;
 
-use crate::engine::{Basis, Notice, Report, Role};
 use crate::node::Node;
 use crate::node::outstanding::Led;
-use crate::replication::routes::is_available;
-use crate::replication::{Barrier, Replication};
 
 /// Interval at which a waiting leader checks that it still leads.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -78,8 +78,8 @@ impl Gate {
                     is_own: is_logged,
                 });
                 let leaders = &replication.ordered.leaders;
-                gate.needs_lease =
-                    !is_logged && !leaders.has_lease(partition, term, crate::clock::now_ns());
+                gate.needs_lease = !is_logged
+                    && !leaders.has_lease(partition, term, coterie_base::clock::now_ns());
             }
             (Role::Merging, Some(replication)) if is_logged => {
                 let routes = replication.routes();

@@ -11,18 +11,19 @@ mod watermarks;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_engine::engine::{Notice, Report};
 use coterie_protocol::internal::delivery::Fence;
+use coterie_replication::replication::Barrier;
+use coterie_replication::replication::peers::NodeSet;
 use tokio::sync::Notify;
 
 use super::Node;
-use crate::engine::{Notice, Report};
-use crate::lock::{Mutex, place};
 use crate::node::outstanding::Led;
-use crate::replication::Barrier;
-use crate::replication::peers::NodeSet;
 pub use failover::follow_up_expiries;
 use gate::Gate;
 pub(crate) use pipelines::PendingMessages;

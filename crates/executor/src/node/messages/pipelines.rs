@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::lock::Mutex;
+use coterie_engine::engine::{Notice, Transaction};
 use tokio::sync::Notify;
 
 use super::until;
-use crate::engine::{Notice, Transaction};
-use crate::lock::Mutex;
 use crate::node::Node;
 use crate::node::origin::Origin;
 use crate::node::outstanding::Outstanding;

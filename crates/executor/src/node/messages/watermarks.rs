@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use coterie_base::events::EventClasses;
 use coterie_protocol::internal::delivery::{DeliveryFrame, Fence, PartitionWatermark};
 use coterie_protocol::{DatabaseId, NodeId};
+use coterie_replication::replication::Replication;
+use coterie_store::store::Half;
 use tokio::task::yield_now;
 
 use super::expiries::{BURST_FACTOR, Events, Source, Watermark, trim};
 use super::failover::is_sender;
 use crate::node::Node;
-use crate::replication::Replication;
-use crate::store::Half;
-use crate::store::events::EventClasses;
 
 impl Node {
     pub(in crate::node) fn source_of(&self, (database, key): (DatabaseId, &[u8])) -> Source {

@@ -9,15 +9,15 @@ mod snapshot;
 use std::fs;
 use std::sync::Arc;
 
+use coterie_base::aside::aside;
+use coterie_base::lock::{Mutex, place};
 use coterie_cluster::transport::endpoint::encode;
+use coterie_disk::wal::durable::{self, Readers};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::agreed_value::{append_checksum, verified};
 use super::{Node, last_backup};
-use crate::aside::aside;
-use crate::lock::{Mutex, place};
-use crate::wal::durable::{self, Readers};
 pub use history::{History, Item, Period};
 use snapshot::Snapshot;
 pub use snapshot::changed_settings;

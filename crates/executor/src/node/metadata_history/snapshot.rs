@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_cluster::topology::Topology;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_config::acl::{Dialect, User};
+use coterie_config::config::Config;
+use coterie_lua::lua::functions::Libraries;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Item;
-use crate::acl::{Dialect, User};
-use crate::config::Config;
-use crate::lua::functions::Libraries;
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;
 use crate::node::indexes::{Lexicon, SearchMetadata};
-use crate::topology::Topology;
 
 pub(super) struct Snapshot {
     pub time_ms: u64,

@@ -4,13 +4,15 @@
 //! connection of the forwarded requests, so the announcement arrives before the script, and the lines before its reply.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
-use crate::lock::{Mutex, place};
+use coterie_base::lock::{Mutex, place};
+use coterie_cluster::transport::{Inbound, Service};
+
 use crate::node::Node;
 use crate::node::origin::Origin;
-use crate::transport::{Inbound, Service};
 
 /// Unsent bytes of a connection beyond which lines are dropped, so that they neither hold up replies nor break it.
 const UNSENT_BYTES_MAX: usize = 4 << 20;

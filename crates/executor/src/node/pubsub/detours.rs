@@ -7,12 +7,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coterie_cluster::transport::{Link, Service};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::envelope::{Envelope, Leg};
-
-use crate::replication::peers::NodeSet;
-use crate::replication::{Peer, Replication};
-use crate::transport::{Link, Service};
+use coterie_replication::replication::peers::NodeSet;
+use coterie_replication::replication::{Peer, Replication};
 
 /// How long frames are kept: several times as long as it takes to notice a cut.
 const KEPT_FOR: Duration = Duration::from_secs(1);

@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::delivery::{Count, DeliveryFrame};
 use coterie_protocol::text::glob::{self, Case};
+use coterie_replication::replication::peers::NodeSet;
 
 use super::Topic;
 use crate::node::Node;
-use crate::replication::peers::NodeSet;
 
 /// The number of one node's subscribers, by topic and name.
 #[derive(Default)]

@@ -2,19 +2,20 @@
 //! this node's earlier frames, and this node those that the other sent before the acknowledgement.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::delivery::{DeliveryFrame, Fence};
+use coterie_replication::replication::peers::{NodeSet, OWN};
+use coterie_replication::replication::{Peer, Replication};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::remote::Other;
 use crate::node::Node;
 use crate::node::messages::until;
-use crate::replication::peers::{NodeSet, OWN};
-use crate::replication::{Peer, Replication};
 
 /// Interval at which a fence checks whether the nodes that it waits for have failed.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

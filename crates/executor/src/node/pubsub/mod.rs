@@ -15,15 +15,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::lock::{Mutex, RwLock, place};
 use bytes::Bytes;
+use coterie_base::lock::{Mutex, RwLock, place};
+use coterie_config::config::OutputBufferLimit;
+use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::{ReplyWriter, RespVersion};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::config::OutputBufferLimit;
 use crate::node::clients::Client;
 use crate::node::ports::PortKind;
-use coterie_protocol::text::glob::{self, Case};
 
 pub use outbox::pushed_by_thread;
 pub use outbox::{Outbox, TooSlow};

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use crate::lock::Mutex;
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation, SMALL_BYTES};
+use coterie_config::config::OutputBufferLimit;
 use coterie_protocol::RespVersion;
 
-use crate::config::OutputBufferLimit;
 use crate::node::reply_memory::counted_bytes;
 
 thread_local!(static PUSHED: Cell<u64> = const { Cell::new(0) });
@@ -308,8 +308,9 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::task::Wake;
+
+    use super::*;
 
     const LIMIT: OutputBufferLimit = OutputBufferLimit {
         hard: 100,

@@ -13,19 +13,19 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use crate::lock::{Mutex, place};
+use coterie_base::events::Subkeys;
+use coterie_base::lock::{Mutex, place};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::envelope::{Envelope, Leg};
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
+use coterie_replication::replication::peers::NodeSet;
+use coterie_replication::replication::{Peer, Replication};
 
 use super::detours::{Arrivals, Detours, Receivers, pass_on};
 use super::directory::{Counts, OwnCounts};
 use super::fences::{Fences, Progress};
 use crate::node::Node;
-use crate::replication::peers::NodeSet;
-use crate::replication::{Peer, Replication};
-use crate::store::events::Subkeys;
 
 /// How long a node behind a cut link counts as reachable after a frame from it. It is probed each second.
 const RELAYED_FOR: Duration = Duration::from_millis(2500);

@@ -6,14 +6,15 @@ mod state;
 pub mod transitions;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 pub use state::{Fork, LINK_USER, Link, Region, Rewind, Role};
 
-use crate::acl::{Account, Acl, PasswordHash, User};
-use crate::config::Address;
-use crate::lock::Mutex;
-use crate::seams::watch;
+use coterie_base::lock::Mutex;
+use coterie_base::seams::watch;
+use coterie_config::acl::{Account, Acl, PasswordHash, User};
+use coterie_config::config::Address;
 
 /// The permissions of [`LINK_USER`].
 const RULES: &[u8] = b"on ~* +coterie.region|peer +coterie.regionlink";

@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use coterie_config::config::Address;
 use serde::{Deserialize, Serialize};
-
-use crate::config::Address;
 
 /// The user as which each side logs in at the other. It is in no ACL, so no change of users breaks a link.
 pub const LINK_USER: &str = "coterie-region";

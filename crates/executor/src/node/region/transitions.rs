@@ -1,9 +1,9 @@
 //! The transitions between roles, without I/O or clock. Any step may be repeated, or arrive late.
 
+use coterie_config::config::Address;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::config::Address;
 use crate::node::region::{Fork, Link, Region, Rewind, Role};
 
 /// The part of one side's state that it tells the other.

@@ -1,9 +1,9 @@
 //! A change is announced once, whatever other threads do meanwhile.
 
+use coterie_base::lock::schedule::explore;
 use shuttle::thread;
 
 use super::*;
-use crate::lock::schedule::explore;
 
 /// A node's table with one tracking client.
 struct Scene {

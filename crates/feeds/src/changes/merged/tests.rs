@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_base::databases::Databases;
+use coterie_engine::engine::{EngineOptions, ExpiryCycle};
+use coterie_order::Term;
 use coterie_protocol::Actor;
+use coterie_store::store::effect::{Effects, StringEncoding};
 
 use super::*;
-use crate::engine::EngineOptions;
-use crate::engine::ExpiryCycle;
-use crate::order::Term;
-use crate::store::Databases;
-use crate::store::effect::{Effects, StringEncoding};
 
 const PARTITION: PartitionId = PartitionId(0);
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;

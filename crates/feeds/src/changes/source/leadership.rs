@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::seams::plant;
+use coterie_disk::wal::LogOffset;
+use coterie_executor::node::Node;
+use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
+use coterie_replication::replication::Barrier;
+use coterie_replication::replication::ordered::Leader;
 use tokio::time::Instant;
 
 use crate::changes::ChangesError::{self, Unavailable};
-use crate::node::Node;
-use crate::order::{Position, Term};
-use crate::replication::Barrier;
-use crate::replication::ordered::Leader;
-use crate::seams::plant;
-use crate::wal::LogOffset;
 
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(10);
 

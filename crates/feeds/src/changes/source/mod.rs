@@ -8,7 +8,13 @@ mod task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::aside::aside;
+use coterie_base::clock::now_ns;
+use coterie_base::lock::Mutex;
 use coterie_cluster::transport::endpoint::Endpoints;
+use coterie_engine::engine::Engine;
+use coterie_executor::node::Node;
+use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use tokio::sync::{mpsc, oneshot};
 
@@ -16,12 +22,6 @@ use super::ChangesError::{self, Malformed, Unavailable};
 use super::client::CHANGES;
 use super::message::{Answer, Delivery, ENDPOINT, Plan, Request};
 use super::{Feed, Progress, runtime_of};
-use crate::aside::aside;
-use crate::clock::now_ns;
-use crate::engine::Engine;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::order::{Position, Term};
 use leadership::Leadership;
 
 /// The sources of a node. One ends when it is removed.
@@ -118,7 +118,7 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
     for (partition, progress) in &found {
         positions[partition.index()] = progress.position;
     }
-    crate::seams::select! {
+    coterie_base::seams::select! {
         committed = leadership.commit(&positions, node.engine.log().appended()) => committed?,
         () = leadership.ended() => return Err(Unavailable),
     }

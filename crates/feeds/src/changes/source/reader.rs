@@ -2,20 +2,22 @@
 
 use std::sync::Arc;
 
+use coterie_base::seams::batch_limit;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Engine;
+use coterie_engine::engine::changes::{
+    ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing,
+};
+use coterie_order::Position;
 use coterie_protocol::PartitionId;
+use coterie_store::store::PartitionGuard;
+use coterie_store::store::effect::Timing;
 
 use super::snapshot::Snapshots;
 use crate::changes::filter::Filter;
 use crate::changes::merged::MergedReader;
 use crate::changes::message::{Gap, Plan};
 use crate::changes::{ChangesError, Item, Mark, Progress, Section};
-use crate::engine::Engine;
-use crate::engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing};
-use crate::order::Position;
-use crate::seams::batch_limit;
-use crate::store::PartitionGuard;
-use crate::store::effect::Timing;
-use crate::wal::LogOffset;
 
 /// Limits of one round.
 const BATCH_BYTES: usize = 512 << 10;

@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Engine;
+use coterie_engine::engine::chunks::Chunk;
+use coterie_engine::engine::deferred::OnDamage;
 use coterie_protocol::{DatabaseId, PartitionId};
+use coterie_store::store::{Half, PartitionGuard};
 
 use crate::changes::filter::Filter;
 use crate::changes::{ChangesError, Copied, Item, Keys, Scope};
-use crate::engine::Engine;
-use crate::engine::chunks::Chunk;
-use crate::engine::deferred::OnDamage;
-use crate::store::{Half, PartitionGuard};
-use crate::wal::LogOffset;
 
 /// Limits of the chunks that wait together.
 const WAITING_BYTES_MAX: usize = 256 << 10;

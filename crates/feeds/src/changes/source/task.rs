@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::clock::now_ns;
+use coterie_disk::wal::LogOffset;
+use coterie_executor::node::Node;
+use coterie_order::Position;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::leadership::Leadership;
 use super::reader::{Read, Reader};
-use crate::aside::aside;
 use crate::changes::ChangesError;
 use crate::changes::message::{Answer, Delivery, Plan, RelativeTime};
-use crate::clock::now_ns;
-use crate::node::Node;
-use crate::order::Position;
-use crate::wal::LogOffset;
 
 /// A source that is not asked for this long ends, and frees its chunks. Its consumer opens another.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -88,7 +88,7 @@ pub(super) async fn run(
             None => std::future::pending().await,
         }
     };
-    crate::seams::select! {
+    coterie_base::seams::select! {
         _ = source.serve(askers) => {}
         () = deposed => {}
     }
@@ -98,7 +98,7 @@ impl Source<'_> {
     async fn serve(mut self, mut askers: mpsc::Receiver<Asker>) -> Option<()> {
         loop {
             let mut asker = timeout(IDLE_MAX, askers.recv()).await.ok()??;
-            let mut answer = crate::seams::select! {
+            let mut answer = coterie_base::seams::select! {
                 answer = self.next() => answer,
                 // A consumer has one request at a time, so this means that it has left.
                 _ = askers.recv() => return None,

@@ -1,16 +1,16 @@
 //! Decides which keys a user may watch.
 
+use coterie_config::acl::log::Context;
+use coterie_config::acl::{Access, Denied, Selector};
+use coterie_executor::executor::admission::access::Checked;
+use coterie_executor::executor::admission::permissions::{admit_again, note};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::{CommandError, CommandResult, table};
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 
 use super::Selection;
-use crate::acl::log::Context;
-use crate::acl::{Access, Denied, Selector};
 use crate::changes::Keys;
-use crate::executor::admission::access::Checked;
-use crate::executor::admission::permissions::{admit_again, note};
-use crate::executor::session::Session;
-use crate::executor::{CommandError, CommandResult, table};
-use crate::node::Node;
 
 /// The command whose permission every front end needs.
 pub const COMMAND: [&str; 2] = ["COTERIE.WATCH", ""];

@@ -1,13 +1,12 @@
 //! Translates an effect into events, without their key, slot and time. The store's encodings stay private.
 
+use coterie_base::seams::plant;
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::watch::{Event, EventType, Field, Value};
-
-use crate::seams::plant;
-use crate::store::effect::Effect;
-use crate::store::module::{Change, Tag};
-use crate::store::siblings::{stamp_bytes, stamp_of};
-use crate::store::{
+use coterie_store::store::effect::Effect;
+use coterie_store::store::module::{Change, Tag};
+use coterie_store::store::siblings::{stamp_bytes, stamp_of};
+use coterie_store::store::{
     Attribute, BlockView, ConsumerState, GroupState, Kind, PendingState, Score, StreamId,
     StreamMark, decode_fields,
 };

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use coterie_protocol::watch::{Event, EventType, Field};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};
+use coterie_store::store::effect::{Effects, is_expiry};
 
 use super::access::Readable;
 use super::effects::translate;
 use crate::changes::{Batch, ChangesError, Cursor, Item};
-use crate::store::effect::{Effects, is_expiry};
 
 /// A page ends with the transaction or part of a snapshot that brings its events to this size.
 const PAGE_BYTES: usize = 4 << 20;

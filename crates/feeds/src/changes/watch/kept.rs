@@ -7,15 +7,15 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_base::seams::random_range;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::watch::Page;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Selection, TAG_SEPARATOR, Watcher};
 use crate::changes::Feed;
-use crate::lock::Mutex;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::seams::random_range;
 
 /// Time for which a watcher waits for the next request.
 const KEPT_FOR: Duration = Duration::from_secs(60);

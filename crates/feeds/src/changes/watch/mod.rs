@@ -9,16 +9,16 @@ pub mod poll;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_config::acl::Account;
+use coterie_executor::executor::CommandError;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::{Charge, Client};
 use coterie_protocol::DatabaseId;
 use coterie_protocol::watch::{NOW, Page, SNAPSHOT};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{ChangesError, Cursor, Keys, Scope, Start, Subscription, Token};
-use crate::acl::Account;
-use crate::aside::aside;
-use crate::executor::CommandError;
-use crate::node::Node;
-use crate::node::clients::{Charge, Client};
 use access::Readable;
 pub use access::{COMMAND, admit_key};
 pub(crate) use items::for_each_event;

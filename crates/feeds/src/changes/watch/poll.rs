@@ -4,14 +4,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::{CommandError, CommandResult};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::watch::Page;
 use futures_util::FutureExt as _;
 
 use super::kept::{keep, take};
 use super::{Selection, Watcher};
-use crate::executor::{CommandError, CommandResult};
-use crate::node::Node;
-use crate::node::clients::Client;
 
 /// Time for which a request without a timeout waits at a watcher that may have more.
 const GRACE: Duration = Duration::from_millis(50);

@@ -2,12 +2,12 @@
 
 mod vectors;
 
+use coterie_executor::node::indexes::{Groups, IndexName, Lexicon};
 use coterie_protocol::remote::Reply;
 use coterie_protocol::{DatabaseId, Request};
+use coterie_store::rdb::{BYTES_MAX, DecodeError, Reader};
 
 use super::inbound::trouble::shown;
-use crate::node::indexes::{Groups, IndexName, Lexicon};
-use crate::rdb::{BYTES_MAX, DecodeError, Reader};
 
 /// The name of the auxiliary data of Valkey's search module.
 pub const VALKEY_SEARCH: &str = "Vk-Search";

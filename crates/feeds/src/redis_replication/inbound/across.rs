@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use coterie_executor::executor::spec::{Categories, CommandSpec};
+use coterie_executor::executor::{Call, CommandResult};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, Request, frame};
+use coterie_store::rdb;
 
 use super::WHOLE;
 use super::apply::{Applier, Repeat};
 use super::trouble::{Trouble, shown};
-use crate::executor::spec::{Categories, CommandSpec};
-use crate::executor::{Call, CommandResult};
-use crate::rdb;
 use crate::redis_replication::list_move::ListMove;
 
 /// Replies with the expiry of a key, or 0, and its value; with nothing if it is missing.

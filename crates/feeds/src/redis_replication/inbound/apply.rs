@@ -5,6 +5,13 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::forward::time_limit::tolerance;
+use coterie_executor::executor::reply::{Replies, Status};
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
+use coterie_executor::executor::{Pipeline, cold, execute, execute_one, table};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use tokio::sync::watch;
@@ -17,13 +24,6 @@ use super::runner::note_error;
 use super::stream::Change;
 use super::trouble::{Trouble, Wish, shown, unless_halted};
 use super::{across, indexes, transaction};
-use crate::executor::forward::time_limit::tolerance;
-use crate::executor::reply::{Replies, Status};
-use crate::executor::session::{Origin, Session};
-use crate::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
-use crate::executor::{Pipeline, cold, execute, execute_one, table};
-use crate::node::Node;
-use crate::node::clients::Client;
 use crate::redis_replication::list_move::ListMove;
 use crate::redis_replication::{is_repeated_add, normalize, valkey_json};
 

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use coterie_base::aside::try_aside;
+use coterie_config::config::{Address, Config};
+use coterie_config::tls::{Failure, named_side, tool_side};
+use coterie_executor::node::Node;
 use coterie_protocol::remote::{self, Reply};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -15,10 +19,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::trouble::{Trouble, shown};
-use crate::aside::try_aside;
-use crate::config::{Address, Config};
-use crate::node::Node;
-use crate::tls::{Failure, named_side, tool_side};
 
 const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval at which a wait notices that its limit has changed.
@@ -261,7 +261,7 @@ fn answer(reply: Reply) -> Answer {
 
 async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Socket>> {
     #[cfg(feature = "testing")]
-    if let Some(stream) = crate::seams::simulated::dial(config.port, address.port) {
+    if let Some(stream) = coterie_base::seams::simulated::dial(config.port, address.port) {
         let (reader, writer) = stream.into_split();
         return Ok(Box::new(tokio::io::join(reader, writer)));
     }

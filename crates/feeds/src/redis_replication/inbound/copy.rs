@@ -5,16 +5,16 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BytesMut};
+use coterie_base::aside::aside;
+use coterie_executor::executor::CommandResult;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
+use coterie_store::rdb::file::{FileReader, Item, Key};
 
 use super::apply::known_database;
 use super::connection::skip_newlines;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
-use crate::aside::aside;
-use crate::executor::CommandResult;
-use crate::rdb::file::{FileReader, Item, Key};
 use crate::redis_replication::definitions::{DICTIONARIES, Hints, is_of_search};
 use crate::redis_replication::losses;
 use crate::staged_copy::PACKED_FRACTION;

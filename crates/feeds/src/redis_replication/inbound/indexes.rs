@@ -1,5 +1,8 @@
 //! Copies the definitions of a source's indexes. One that can't be copied is reported, and does not stop the keys.
 
+use coterie_config::config::Address;
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::Lexicon;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::remote::Reply;
 
@@ -9,9 +12,6 @@ use super::runner::note_error;
 use super::staged::Step;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
-use crate::config::Address;
-use crate::node::Node;
-use crate::node::indexes::Lexicon;
 use crate::redis_replication::definitions::{
     self, Definitions, Described, Hints, PERMISSIONS, Source, is_encoded_update,
 };

@@ -4,6 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::node::following::{LinkProgress, LinkState};
+use coterie_executor::node::ports::ClientPorts;
 use tokio::time::{Instant, timeout_at};
 
 use super::apply::{Applier, check_ordered};
@@ -16,8 +18,6 @@ use super::source_clock::SourceClock;
 use super::staged::Step;
 use super::stream::{Position, Resync, Stream};
 use super::trouble::{Trouble, Wish, unless_halted};
-use crate::node::following::{LinkProgress, LinkState};
-use crate::node::ports::ClientPorts;
 
 /// Interval at which the master is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

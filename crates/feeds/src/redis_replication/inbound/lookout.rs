@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_config::config::Address;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::Slot;
 use tokio::time::Instant;
 
@@ -10,9 +13,6 @@ use super::connection::{Answer, Connection, Patience};
 use super::shards::Shards;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
-use crate::config::Address;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
 use crate::redis_replication::valkey_json;
 
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub struct Sample {
     pub(crate) time_ms: Option<u64>,
     /// The same by this node's clock: a moment before the question was sent.
     pub(crate) asked: Instant,
-    /// See [`crate::node::following::LinkProgress::lineage`].
+    /// See [`coterie_executor::node::following::LinkProgress::lineage`].
     pub(crate) lineage: Vec<String>,
     /// The address of its own master, if it is a replica whose link is down.
     pub(crate) lost_master: Option<String>,

@@ -4,16 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::clock::now_ns;
+use coterie_cluster::topology::{Topic, joins_others};
+use coterie_config::config::{Address, Config};
 use coterie_disk::wal::durable::{self, Readers};
-
-use crate::clock::now_ns;
-use crate::config::{Address, Config};
-use crate::executor::{CommandError, CommandResult, consensus};
-use crate::node::Node;
-use crate::node::agreed_value::{AgreedValue, Importance};
-use crate::node::cluster_view::ClusterView;
-use crate::node::following::{Plan, Progress, Stage};
-use crate::topology::{Topic, joins_others};
+use coterie_executor::executor::{CommandError, CommandResult, consensus};
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed_value::{AgreedValue, Importance};
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::following::{Plan, Progress, Stage};
 
 /// Name of the file which shows that a standalone server was promoted. A cluster has an entry without a plan instead.
 const PROMOTED: &str = "promoted";

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::executor::reply::Status;
+use coterie_executor::executor::reply::Status;
 
 /// A command that was executed.
 pub(super) struct Tried<'k> {
@@ -38,9 +38,10 @@ pub(super) fn redo(tried: &[Tried<'_>]) -> Option<Vec<usize>> {
 
 #[cfg(test)]
 mod tests {
+    use coterie_executor::executor::reply::Refusal;
+
     use super::Status::{Applied, Unknown};
     use super::*;
-    use crate::executor::reply::Refusal;
 
     const REFUSED: Status = Status::Refused(Refusal::NoLeader);
     const BLIND: bool = true;

@@ -6,6 +6,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::following::{Ending, LinkProgress, Plan, Stage};
 use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -19,8 +21,6 @@ use super::staged::{self, Staging, Step};
 use super::switch::{Switch, incomplete};
 use super::trouble::{Trouble, Wish, unless_halted};
 use super::upkeep::{TAKEN_OVER_AFTER, own_plan, renew_lease, tell_progress};
-use crate::node::Node;
-use crate::node::following::{Ending, LinkProgress, Plan, Stage};
 
 /// Pause before the source is tried again.
 const PAUSE: Duration = Duration::from_millis(500);

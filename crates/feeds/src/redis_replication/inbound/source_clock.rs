@@ -6,12 +6,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_config::config::Address;
+use coterie_executor::node::Node;
 use tokio::sync::Notify;
 
 use super::lookout::{Lookout, Sample};
-use crate::config::Address;
-use crate::lock::Mutex;
-use crate::node::Node;
 
 /// Longest time between readings, and so about the precision of a timestamp.
 const READ_EVERY: Duration = Duration::from_millis(10);

@@ -1,8 +1,11 @@
 //! Stages the snapshots of all masters in one file while an earlier whole copy is here, and loads that file.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::aside::aside;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 use serde::{Deserialize, Serialize};
 
@@ -10,8 +13,6 @@ use super::apply::Applier;
 use super::indexes;
 use super::stream::Change;
 use super::trouble::Trouble;
-use crate::aside::aside;
-use crate::node::Node;
 use crate::staged_copy::{StagedCopy, StagingError, Writer, check_memory};
 
 /// Commands that store a part of a copy. Each can be repeated.

@@ -1,13 +1,13 @@
 //! Reads the stream of a master: its commands with their databases, and the offset up to which they are whole. No I/O.
 
 use bytes::{Buf, BytesMut};
+use coterie_executor::node::feed::Module;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Limits, OwnedRequest, Scanner};
+use coterie_store::rdb::BYTES_MAX;
 
 use super::source_clock::SourceClock;
 use super::trouble::Trouble;
-use crate::node::feed::Module;
-use crate::rdb::BYTES_MAX;
 use crate::redis_replication::samples;
 
 /// A place in a master's stream at which another connection can go on.

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::following::{LinkState, lag_bytes};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::lookout::Sample;
-use crate::node::Node;
-use crate::node::following::{LinkState, lag_bytes};
 
 /// Time that the links get to catch up.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);

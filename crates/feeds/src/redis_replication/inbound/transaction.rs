@@ -1,14 +1,14 @@
 //! Packs a transaction of the source into one request, which takes effect as a whole.
 
+use coterie_executor::executor::reply::{Reply, Status};
+use coterie_executor::executor::session::multi::{UNIT, commands_of_unit};
+use coterie_executor::executor::spec::{CommandSpec, Handler};
+use coterie_executor::executor::table;
+use coterie_executor::node::Node;
 use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request, frame};
 
 use super::stream::Change;
-use crate::executor::reply::{Reply, Status};
-use crate::executor::session::multi::{UNIT, commands_of_unit};
-use crate::executor::spec::{CommandSpec, Handler};
-use crate::executor::table;
-use crate::node::Node;
 use crate::redis_replication::samples;
 
 /// Size up to which a transaction is packed. A larger one could exceed the limit for the changes of a transaction.

@@ -3,16 +3,16 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::clock::now_ns;
+use coterie_executor::executor::{CommandError, CommandResult, Control, consensus, forward};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::following::{Plan, Progress};
 use coterie_protocol::OwnedRequest;
 use tokio::time::{sleep, timeout};
 
 use super::NEWS;
 use super::apply::session;
-use crate::clock::now_ns;
-use crate::executor::{CommandError, CommandResult, Control, consensus, forward};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::following::{Plan, Progress};
 
 /// How long the runner may apply changes after the cluster has confirmed its plan.
 const LEASE: Duration = Duration::from_secs(4);

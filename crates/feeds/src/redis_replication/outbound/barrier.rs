@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::CommandError;
+use coterie_executor::node::Node;
+use coterie_executor::node::feed::{Feed, Module, Replica};
+use coterie_executor::node::pause::PauseMode;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leaders;
-use crate::executor::CommandError;
-use crate::node::Node;
-use crate::node::feed::{Feed, Module, Replica};
-use crate::node::pause::PauseMode;
 
 /// Pause before leaders are asked again that could not vouch for their partitions.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

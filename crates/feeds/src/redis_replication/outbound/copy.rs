@@ -6,18 +6,18 @@ use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::aside::try_aside;
+use coterie_engine::engine::backup::SNAPSHOT_FAILED;
+use coterie_executor::node::feed::{Begun, Module};
+use coterie_store::rdb::export::{Envelope, Format, Tally};
+use coterie_store::rdb::requirement::{Requirement, STREAM};
+use coterie_store::rdb::tap::AmbiguousStreams;
 use tokio::time::Instant;
 
 use super::FeedError;
 use super::leaders::{self, Leader};
 use super::link::{ALIVE_EVERY, Link};
 use super::source::{Ask, CopyPlan};
-use crate::aside::try_aside;
-use crate::engine::backup::SNAPSHOT_FAILED;
-use crate::node::feed::{Begun, Module};
-use crate::rdb::export::{Envelope, Format, Tally};
-use crate::rdb::requirement::{Requirement, STREAM};
-use crate::rdb::tap::AmbiguousStreams;
 
 /// Size of the pieces in which a file is read, in bytes.
 const PIECE_BYTES: u64 = 512 << 10;

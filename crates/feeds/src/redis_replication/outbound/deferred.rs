@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coterie_executor::node::feed::{Writer, take_argument};
 use coterie_protocol::DatabaseId;
-
-use crate::node::feed::{Writer, take_argument};
-use crate::rdb::module_type;
-use crate::store::tap::Told;
+use coterie_store::rdb::module_type;
+use coterie_store::store::tap::Told;
 
 /// Number of polls, each a millisecond or more apart, in which the other parts of a distributed transaction are expected.
 const RECENT_POLLS: u32 = 8192;
@@ -122,8 +121,9 @@ impl Deferred {
 
 #[cfg(test)]
 mod tests {
+    use coterie_store::store::tap::put_argument;
+
     use super::*;
-    use crate::store::tap::put_argument;
 
     #[test]
     fn only_a_series_that_was_sent_whole_waits_until_it_is_replaced() {

@@ -1,10 +1,10 @@
 //! Turns the catalog of indexes, the lexicon and their changes into commands. Valkey takes those of the catalog, and Redis all.
 
+use coterie_executor::node::feed::{Audience, Chunk, Replica, Writer};
+use coterie_executor::node::indexes::{Catalog, IndexName, Lexicon, SearchMetadata, StoredIndex};
 use coterie_protocol::DatabaseId;
+use coterie_store::rdb::export::Format;
 
-use crate::node::feed::{Audience, Chunk, Replica, Writer};
-use crate::node::indexes::{Catalog, IndexName, Lexicon, SearchMetadata, StoredIndex};
-use crate::rdb::export::Format;
 use crate::redis_replication::inbound::trouble::shown;
 
 fn is_on_items(index: &StoredIndex) -> bool {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, encode, released};
 use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
+use coterie_executor::node::Node;
+use coterie_replication::replication::Peer;
+use coterie_store::rdb::export::Tally;
+use coterie_store::rdb::requirement::Requirement;
 
 use super::FeedError;
 use super::source::{self, Answer, Ask, SourceError};
-use crate::node::Node;
-use crate::rdb::export::Tally;
-use crate::rdb::requirement::Requirement;
-use crate::replication::Peer;
 
 /// The command that carries [`SOURCE`]. Versions without it reply with an error.
 pub const FEED: &str = "coterie.feed";

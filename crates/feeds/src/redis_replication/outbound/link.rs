@@ -6,17 +6,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_executor::executor::session::replica::Wanted;
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_executor::node::feed::{Begun, Feed, Replica, Wish};
+use coterie_store::rdb::StreamFormat;
+use coterie_store::rdb::export::{Format, Tally};
+use coterie_store::rdb::tap::AmbiguousStreams;
 use tokio::sync::{mpsc, oneshot};
 
 use super::source::{Ask, CopyPlan};
 use super::{FeedError, leaders, pump};
-use crate::executor::session::replica::Wanted;
-use crate::node::Node;
-use crate::node::clients::Client;
-use crate::node::feed::{Begun, Feed, Replica, Wish};
-use crate::rdb::StreamFormat;
-use crate::rdb::export::{Format, Tally};
-use crate::rdb::tap::AmbiguousStreams;
 
 /// Interval of the empty lines that tell a replica that its copy is being prepared.
 pub(super) const ALIVE_EVERY: Duration = Duration::from_secs(1);

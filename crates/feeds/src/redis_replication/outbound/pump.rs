@@ -4,6 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_executor::node::Node;
+use coterie_executor::node::feed::{Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer};
+use coterie_executor::node::indexes::SearchMetadata;
+use coterie_lua::lua::functions::Libraries;
+use coterie_store::rdb::export::Format;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -11,11 +16,6 @@ use super::deferred::Deferred;
 use super::leaders::{self, Leader};
 use super::source::{Ask, CopyPlan, limit_bytes};
 use super::{FeedError, indexes};
-use crate::lua::functions::Libraries;
-use crate::node::Node;
-use crate::node::feed::{Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer};
-use crate::node::indexes::SearchMetadata;
-use crate::rdb::export::Format;
 
 /// Pauses after a round that has brought changes, and after one without. A wish ends either.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
@@ -189,7 +189,7 @@ impl Pump {
         }
         let libraries = node.functions.libraries();
         if !Arc::ptr_eq(&libraries, &self.libraries) {
-            let payload = crate::rdb::functions::encode(libraries.codes());
+            let payload = coterie_store::rdb::functions::encode(libraries.codes());
             (self.writer).command(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
             self.libraries = libraries;
         }

@@ -2,11 +2,12 @@
 //!
 //! After that byte, Redis replaces its `dump.rdb`. A value that it can't load then makes it exit, at every later start too.
 
+use coterie_executor::executor::session::replica::Server;
+use coterie_executor::node::feed::Module;
+use coterie_store::rdb::export::Format;
+use coterie_store::rdb::requirement::{Requirement, STREAM};
+
 use super::link::Link;
-use crate::executor::session::replica::Server;
-use crate::node::feed::Module;
-use crate::rdb::export::Format;
-use crate::rdb::requirement::{Requirement, STREAM};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Unmet {

@@ -8,20 +8,20 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use coterie_base::clock;
+use coterie_config::config::{Config, redis_files};
+use coterie_disk::wal::SystemFiles;
+use coterie_disk::wal::durable::{self, Readers};
+use coterie_engine::engine::CheckpointError;
+use coterie_executor::executor::admission::region::check_complete;
+use coterie_executor::executor::admission::restore::check_finished;
+use coterie_executor::node::Node;
+use coterie_executor::node::checkpoints::{changes, make_checkpoint_in_turn};
+use coterie_store::rdb::export::Tally;
 use tokio::sync::watch;
 
 use super::copy::aside;
 use super::link::write_copy;
-use crate::clock;
-use crate::config::{Config, redis_files};
-use crate::engine::CheckpointError;
-use crate::executor::admission::region::check_complete;
-use crate::executor::admission::restore::check_finished;
-use crate::node::Node;
-use crate::node::checkpoints::{changes, make_checkpoint_in_turn};
-use crate::rdb::export::Tally;
-use crate::wal::SystemFiles;
-use crate::wal::durable::{self, Readers};
 
 /// Interval at which the save points are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
+use coterie_store::store::region::Token;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::ApplyError;
@@ -16,10 +18,8 @@ use super::message::{Blob, Message, Part, Round};
 use super::sequencer::{Sequencer, Step};
 use super::staging::{self, Header, Loading, Staging};
 use crate::changes::{Batch, Copied, Cursor};
-use crate::node::Node;
 use crate::regions::link::pairing;
 use crate::staged_copy::{Reader, StagingError};
-use crate::store::region::Token;
 
 /// Memory of the changes that wait for other partitions, besides the largest.
 const HELD_BYTES_MAX: usize = 64 << 20;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coterie_base::seams::batch_limit;
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +10,6 @@ use super::change::Change;
 use super::message::{Blob, Part, Reset};
 use super::sequencer::Step;
 use crate::changes::Cursor;
-use crate::seams::batch_limit;
 
 /// Size at which a batch is full, in bytes of memory.
 pub(super) const BATCH_BYTES: usize = 2 << 20;

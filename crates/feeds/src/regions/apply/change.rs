@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use coterie_base::databases::Databases;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
+use coterie_store::store::Half;
+use coterie_store::store::effect::{Effect, Effects, encode_database};
+use coterie_store::store::intents::Intent;
+use coterie_store::store::intents::phase::Phase;
+use coterie_store::store::region::Name;
 use smallvec::SmallVec;
 
 use super::ApplyError;
 use super::message::Reset;
 use crate::changes::{Cursor, Item, Progress};
 use crate::staged_copy::PACKED_FRACTION;
-use crate::store::effect::{Effect, Effects, encode_database};
-use crate::store::intents::Intent;
-use crate::store::intents::phase::Phase;
-use crate::store::region::Name;
-use crate::store::{Databases, Half};
 
 /// The state of a distributed transaction in a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::seams::plant;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
 use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
+use coterie_executor::node::Node;
+use coterie_executor::node::region::Role;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{OwnedRequest, PartitionId};
+use coterie_store::store::intents::phase::committed;
+use coterie_store::store::region::{Access, Token};
 
 use super::ApplyError;
 use super::leaders::{FIRST, Leaders, merging};
 use super::message::{GATHER, Message, Part, Round, View};
 use crate::changes::{Cursor, Scope, Start, Subscription};
-use crate::node::Node;
-use crate::node::region::Role;
-use crate::seams::plant;
-use crate::store::intents::phase::committed;
-use crate::store::region::{Access, Token};
 
 /// Interval at which a claim looks whether the cluster's own transactions have ended.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

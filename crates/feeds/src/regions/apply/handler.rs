@@ -1,21 +1,21 @@
 //! Executes the messages for a standby's partitions, under their locks.
 
+use coterie_base::seams::plant;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
+use coterie_store::store::Half;
+use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::store::intents::Intent;
+use coterie_store::store::intents::phase::{Evidence, Phase};
+use coterie_store::store::region::{Access, Mark, Name, Token};
 use serde::Serialize;
 
 use super::fencing::needs_copy;
 use super::leaders::merging;
 use super::message::{Message, Part, Reset, Round, SUPERSEDED, View};
 use super::writing::{MALFORMED, Writing, check_memory, load};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::seams::plant;
-use crate::store::Half;
-use crate::store::effect::{Effect, Effects};
-use crate::store::intents::Intent;
-use crate::store::intents::phase::{Evidence, Phase};
-use crate::store::region::{Access, Mark, Name, Token};
 
 /// Handles a message.
 pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {

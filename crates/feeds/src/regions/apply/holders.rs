@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, encode};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::{DatabaseId, NodeId};
+use coterie_replication::replication::peers::Peer;
+use coterie_store::store::region::Token;
 use tokio::time::sleep;
 
 use super::fencing::{Progress, progress};
 use super::message::Blob;
 use super::staging::{self, Header};
 use super::{Applier, ApplyError};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::replication::peers::Peer;
 use crate::staged_copy::{Reader, StagingError};
-use crate::store::region::Token;
 
 /// Interval at which a node looks whether its file is still needed.
 const TIDY_EVERY: Duration = Duration::from_secs(2);

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use coterie_base::databases::Databases;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::executor::reply::decode;
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{Pipeline, execute};
+use coterie_executor::node::Node;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Partitions};
 use serde::de::DeserializeOwned;
 
 use super::ApplyError;
 use super::message::{APPLY, MERGE, Message, Part, READ, Round, SUPERSEDED, View};
-use crate::executor::session::{Origin, Session};
-use crate::executor::{Pipeline, execute};
-use crate::node::Node;
-use crate::store::Databases;
 
 /// The partition that numbers the claims and stores staged batches.
 pub(super) const FIRST: PartitionId = PartitionId(0);

@@ -4,10 +4,9 @@
 use std::borrow::Cow;
 
 use coterie_protocol::PartitionId;
+use coterie_store::store::intents::phase::Phase;
+use coterie_store::store::region::{Mark, Token};
 use serde::{Deserialize, Serialize, Serializer};
-
-use crate::store::intents::phase::Phase;
-use crate::store::region::{Mark, Token};
 
 /// The command for [`Message::Read`].
 pub const READ: &str = "coterie.applied";

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::databases::Databases;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
+use coterie_store::store::region::Token;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -13,11 +16,8 @@ use super::fencing::{needs_copy, position_in};
 use super::leaders::merging;
 use super::{ApplyError, holders};
 use crate::changes::Cursor;
-use crate::node::Node;
 use crate::regions::link::pairing;
 use crate::staged_copy::{Reader, StagedCopy, StagingError, Writer, check_memory};
-use crate::store::Databases;
-use crate::store::region::Token;
 
 /// The first record of the file. This is a stored format.
 #[derive(Serialize, Deserialize)]

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::executor::{CommandError, upgrade};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::region::Link;
 
 use super::message::{Answer, Question, Sender, Shape, VERSION, decode};
 use super::metadata::{Fingerprint, Metadata};
@@ -10,10 +14,6 @@ use super::roles::{catch_up, check_fit, hear, keep_changes, settle};
 use super::storage::{current, latest};
 use super::{ControlError, Refusal, Step, change};
 use crate::changes::history_id;
-use crate::executor::{CommandError, upgrade};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::region::Link;
 use crate::regions::apply;
 
 /// Size of the largest request. It has at most two cursors.

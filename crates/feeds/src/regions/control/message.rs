@@ -2,19 +2,19 @@
 
 use std::net::IpAddr;
 
+use coterie_config::config::Address;
+use coterie_executor::executor::upgrade::{self, Progress};
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::node::ports::PortKind;
+use coterie_executor::node::region::transitions::Report;
+use coterie_executor::node::region::{Link, Region};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::metadata::{Fingerprint, Metadata};
 use crate::changes::history_id;
-use crate::config::Address;
-use crate::executor::upgrade::{self, Progress};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::endpoints::Endpoints;
-use crate::node::ports::PortKind;
-use crate::node::region::transitions::Report;
-use crate::node::region::{Link, Region};
 use crate::regions::summary::{Summary, standby_status};
 
 /// The version of the encoding, which is an argument of the command.

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_cluster::topology::Policy;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::node::Node;
+use coterie_executor::node::indexes::{Catalog, Lexicon};
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Deserializer, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::storage::latest;
 use super::{ControlError, Refusal, run};
-use crate::node::Node;
-use crate::node::indexes::{Catalog, Lexicon};
-use crate::topology::Policy;
 
 /// The internal command that puts metadata in force. Its argument is the standby's epoch and the metadata.
 pub const ADOPT: &str = "coterie.regionmetadata";

@@ -1,6 +1,6 @@
 //! Links two regions and changes their roles. `docs/internals/regions.md` has the rules.
 //!
-//! [`transitions`](crate::node::region::transitions) decides and [`storage`] records. An operator's [`operations`] and each node's [`upkeep`] send
+//! [`transitions`](coterie_executor::node::region::transitions) decides and [`storage`] records. An operator's [`operations`] and each node's [`upkeep`] send
 //! [`message`]s to the [`peer`], which has [`answer`] respond to them.
 
 pub mod answer;
@@ -16,15 +16,15 @@ pub mod wait;
 
 use std::sync::Arc;
 
+use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::executor::{CommandError, execute_one};
+use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 
 use super::apply::ApplyError;
-use crate::executor::session::{Origin, Session};
-use crate::executor::{CommandError, execute_one};
-use crate::node::Node;
-pub use crate::node::region::transitions::Refusal;
-pub(crate) use crate::node::region::transitions::Step;
 use crate::redis_replication::inbound::trouble::Trouble;
+pub use coterie_executor::node::region::transitions::Refusal;
+pub(crate) use coterie_executor::node::region::transitions::Step;
 pub use roles::catch_up;
 pub(crate) use storage::change;
 

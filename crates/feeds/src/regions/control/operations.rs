@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_config::config::Address;
+use coterie_executor::executor::upgrade;
+use coterie_executor::node::Node;
+use coterie_executor::node::region::{Region, Role};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -12,10 +16,6 @@ use super::peer::Peer;
 use super::roles::{catch_up, check_fit, keep_changes, settle};
 use super::storage::{current, latest};
 use super::{ControlError, Refusal, Step, change};
-use crate::config::Address;
-use crate::executor::upgrade;
-use crate::node::Node;
-use crate::node::region::{Region, Role};
 use crate::redis_replication::inbound::apply::check_empty;
 use crate::redis_replication::inbound::trouble::Trouble;
 use crate::regions::apply;

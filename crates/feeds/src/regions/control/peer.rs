@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_config::config::Address;
+use coterie_executor::node::Node;
+use coterie_executor::node::region::Region;
 use coterie_protocol::remote::Reply;
 
 use super::message::{Answer, Question, Sender, VERSION, decode};
 use super::{ControlError, Refusal};
-use crate::config::Address;
-use crate::node::Node;
-use crate::node::region::Region;
 use crate::redis_replication::inbound::connection::{Connection, Patience};
 use crate::redis_replication::inbound::trouble::shown;
 

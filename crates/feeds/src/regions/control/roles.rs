@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::node::Node;
+use coterie_executor::node::region::{Fork, Region, Role};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::message::Sender;
 use super::storage::{change_log_size, current, latest};
 use super::upkeep::POLL_EVERY;
 use super::{ControlError, Refusal, Step, change, run};
-use crate::node::Node;
-use crate::node::region::{Fork, Region, Role};
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::{self, ApplyError};
 use crate::regions::link;

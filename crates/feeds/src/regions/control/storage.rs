@@ -3,14 +3,15 @@
 use std::io;
 use std::sync::Arc;
 
+use coterie_cluster::topology::{joins_others, region};
+use coterie_config::config::Config;
+use coterie_executor::executor::admission::region::unblock_writers;
+use coterie_executor::executor::consensus;
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed_value::{AgreedValue, Importance};
+use coterie_executor::node::region::{Region, Role};
+
 use super::{ControlError, Step, users};
-use crate::config::Config;
-use crate::executor::admission::region::unblock_writers;
-use crate::executor::consensus;
-use crate::node::Node;
-use crate::node::agreed_value::{AgreedValue, Importance};
-use crate::node::region::{Region, Role};
-use crate::topology::{joins_others, region};
 
 /// The `change-log-size` of a linked side that has set none.
 const CHANGE_LOG_BYTES: u64 = 1 << 30;

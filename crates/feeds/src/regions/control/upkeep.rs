@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::upgrade;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::region::{Region, Role};
 use tokio::time::{Instant, sleep};
 
 use super::message::Question;
@@ -11,10 +15,6 @@ use super::peer::Peer;
 use super::roles::{hear, settle};
 use super::storage::current;
 use super::{ControlError, Refusal, Step, change};
-use crate::executor::upgrade;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::region::{Region, Role};
 
 /// Pause between two exchanges with the other side.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(250);

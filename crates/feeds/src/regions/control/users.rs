@@ -4,12 +4,12 @@
 
 use std::{fs, io};
 
-use crate::acl::file::{Users, parse};
-use crate::acl::{DEFAULT_USER, User};
-use crate::config::replace_file;
-use crate::node::Node;
-use crate::node::agreed_value::remove_file;
-use crate::node::region::Role;
+use coterie_config::acl::file::{Users, parse};
+use coterie_config::acl::{DEFAULT_USER, User};
+use coterie_config::config::replace_file;
+use coterie_executor::node::Node;
+use coterie_executor::node::agreed_value::remove_file;
+use coterie_executor::node::region::Role;
 
 pub(super) const FILE: &str = "region-users";
 

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use coterie_base::seams::select;
+use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::node::Node;
+use coterie_executor::node::region::{Region, Role};
 use tokio::time::sleep;
 
 use super::message::Question;
@@ -9,10 +13,6 @@ use super::peer::Peer;
 use super::storage::current;
 use super::upkeep::POLL_EVERY;
 use super::{ControlError, Refusal};
-use crate::executor::admission::region::check_primary;
-use crate::node::Node;
-use crate::node::region::{Region, Role};
-use crate::seams::select;
 
 /// Returns whether the standby may still get this side's writes.
 fn is_followed(region: &Region) -> bool {

@@ -15,11 +15,11 @@ pub use restored::note_restored;
 pub use runner::run;
 
 use coterie_base::cluster_version::ClusterVersion;
+use coterie_executor::node::region::Region;
 
 use super::apply::ApplyError;
 use super::rewind::SaveError;
 use crate::changes::ChangesError;
-use crate::node::region::Region;
 use crate::redis_replication::inbound::trouble::Trouble;
 
 /// Returns the link and the generation of a side.

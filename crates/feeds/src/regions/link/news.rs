@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::executor::{CommandError, CommandResult, Control, Deferred, forward};
+use coterie_executor::node::Node;
+use coterie_executor::node::region_link::LinkStatus;
 use coterie_protocol::OwnedRequest;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
 
 use super::wire::Ack;
-use crate::executor::{CommandError, CommandResult, Control, Deferred, forward};
-use crate::node::Node;
-use crate::node::region_link::LinkStatus;
 use crate::regions::apply::session;
 
 /// The command by which the runner tells its status.

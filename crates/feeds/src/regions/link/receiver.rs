@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use coterie_base::seams::plant;
+use coterie_executor::node::Node;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep_until};
 
@@ -10,10 +12,8 @@ use super::LinkError;
 use super::news::note_progress;
 use super::wire::{Ack, Frame};
 use crate::changes::Batch;
-use crate::node::Node;
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::Applier;
-use crate::seams::plant;
 
 /// Least interval of acknowledgements without a new barrier.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(10);

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use coterie_base::aside::aside;
 use coterie_disk::wal::durable::{self, Readers};
+use coterie_executor::node::Node;
 
 use super::wire::Hello;
-use crate::aside::aside;
 use crate::changes::{Batch, Item};
-use crate::node::Node;
 
 /// Number of spans in the file, beyond which the oldest two are joined.
 const SPANS_MAX: usize = 16;

@@ -4,24 +4,24 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::executor::forward::time_limit::tolerance;
+use coterie_executor::node::Node;
+use coterie_executor::node::region::{Region, Role};
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;
+use coterie_replication::replication::ordered::Leader;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::receiver::{Transport, follow};
 use super::wire::{Ack, COMMAND, Frame, Hello};
 use super::{LinkError, news, pairing};
-use crate::aside::aside;
 use crate::changes::Cursor;
-use crate::executor::forward::time_limit::tolerance;
-use crate::node::Node;
-use crate::node::region::{Region, Role};
 use crate::redis_replication::inbound::connection::{Connection, Patience};
 use crate::redis_replication::inbound::trouble::shown;
 use crate::regions::apply::{self, Applier, ApplyError};
 use crate::regions::rewind::{self, SaveError};
-use crate::replication::ordered::Leader;
 use crate::staged_copy::StagingError;
 
 /// Interval at which a node looks whether it is the runner.

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_base::seams::plant;
+use coterie_executor::executor::upgrade;
+use coterie_executor::node::Node;
+use coterie_executor::node::region::Role;
+use coterie_executor::node::region_link::HeardBarrier;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::wire::{Ack, Frame, Head, Hello};
 use super::{LinkError, pairing, restored};
-use crate::aside::aside;
 use crate::changes::{Batch, Cursor, Scope, Start, Subscription, history_id};
-use crate::executor::upgrade;
-use crate::node::Node;
-use crate::node::region::Role;
-use crate::node::region_link::HeardBarrier;
 use crate::regions::rewind;
-use crate::seams::plant;
 
 /// Interval of the heartbeats of an idle feed.
 const HEARTBEAT: Duration = Duration::from_millis(50);

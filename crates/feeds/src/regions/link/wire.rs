@@ -6,11 +6,11 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use coterie_cluster::transport::endpoint::encode;
+use coterie_disk::tier::compression;
 use serde::{Deserialize, Serialize};
 
 use super::LinkError;
 use crate::changes::Cursor;
-use crate::tier::compression;
 
 pub const COMMAND: &str = "coterie.regionlink";
 
@@ -21,7 +21,7 @@ const KEPT_BYTES_MAX: usize = 4 << 20;
 /// No compressed frame expands to more.
 const EXPANDED_BYTES_MAX: usize = 64 << 20;
 /// A frame has room for the largest record.
-const FRAME_BYTES_MAX: usize = crate::wal::MAX_PAYLOAD + EXPANDED_BYTES_MAX;
+const FRAME_BYTES_MAX: usize = coterie_disk::wal::MAX_PAYLOAD + EXPANDED_BYTES_MAX;
 
 #[derive(Serialize, Deserialize)]
 pub struct Hello {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
+use coterie_store::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
+use coterie_store::store::effect::Effects;
 
 use super::counted;
 use crate::changes::{Batch, ChangesError, Cursor, Item};
-use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
-use crate::store::effect::Effects;
 
 /// Reasons to copy a whole partition.
 const NO_HISTORY: &str = "the change log does not have the point of the promotion";
@@ -146,10 +146,10 @@ impl Differences {
 
 #[cfg(test)]
 mod tests {
+    use coterie_store::store::effect::Effect;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::store::effect::Effect;
 
     fn add(differences: &mut Differences, partition: u16, key: &[u8]) {
         let mut effects = Vec::new();

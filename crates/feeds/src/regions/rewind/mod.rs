@@ -10,9 +10,10 @@ mod unsent;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::aside::aside;
+use coterie_base::aside::aside;
+use coterie_executor::node::Node;
+
 use crate::changes::{ChangesError, Copied, Cursor, Scope, Start, Subscription};
-use crate::node::Node;
 use differences::Differences;
 pub(crate) use unsent::{SaveError, save};
 

@@ -4,17 +4,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use coterie_base::aside::aside;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::region::{Fork, Region};
 use coterie_protocol::watch::{Event, EventType};
 
 use super::differences::Differences;
 use super::file::{EventFile, FOLDER};
 use super::{counted, decode, subscribe};
-use crate::aside::aside;
 use crate::changes::watch::for_each_event;
 use crate::changes::{Batch, ChangesError, Cursor, Item, Start, history_id};
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::region::{Fork, Region};
 use crate::regions::apply::{ApplyError, Claimant, seal_as};
 use crate::regions::control::storage::latest;
 use crate::regions::control::{ControlError, Refusal, Step, change};

@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_base::working_memory::Reservation;
+use coterie_executor::executor::CommandError;
+use coterie_executor::executor::cold::chunks::load_chunks_blocking;
+use coterie_executor::executor::interruption::{Progress, refusal};
+use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, Request};
-use coterie_search::Definition;
-use coterie_search::Hit;
+use coterie_search::{Definition, Hit};
 use coterie_series::Series;
 use coterie_series::query::{Kind, Query};
 use coterie_types::chunks::Chunk;
@@ -15,15 +18,11 @@ use coterie_types::command::{Error, Outcome, Resources};
 use serde::{Deserialize, Serialize};
 
 use super::tags;
-use crate::executor::CommandError;
-use crate::executor::cold::chunks::load_chunks_blocking;
-use crate::executor::interruption::{Progress, refusal};
 use crate::indexes::load::Loader;
 use crate::indexes::local::{Data, Task};
 use crate::indexes::pace::{Interrupt, Pace};
 use crate::indexes::question::{Answer, MALFORMED};
 use crate::indexes::reservation;
-use crate::node::Node;
 
 /// The first word of the question. Its kind and round follow in one word, and then the client's request.
 pub const QUESTION: &[u8] = b"series";

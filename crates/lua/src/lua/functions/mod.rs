@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use crate::lock::{Mutex, place};
-use crate::wal::durable::{self, Readers};
 use arc_swap::ArcSwap;
+use coterie_base::lock::{Mutex, place};
+use coterie_disk::wal::durable::{self, Readers};
 use coterie_protocol::{OwnedRequest, Request};
 
 use catalogue::Catalogue;

@@ -1,6 +1,8 @@
 //! The syntax of the time series commands, for `COMMAND DOCS`.
 
-use crate::executor::spec::{Argument, KEY, block, double, integer, key, one_of, string, word};
+use coterie_executor::executor::spec::{
+    Argument, KEY, block, double, integer, key, one_of, string, word,
+};
 
 const SOURCE: Argument = key("source");
 const DESTINATION: Argument = key("destination").of_key_spec(1);

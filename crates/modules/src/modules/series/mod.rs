@@ -2,15 +2,15 @@
 
 mod arguments;
 
+use coterie_executor::executor::spec::{
+    Categories, CommandSpec, Flags, Handler, KeyFlags, KeySpec, Locks, Parts, command,
+};
 use coterie_indexes::indexes::labels;
 use coterie_series::query::Kind;
 use coterie_series::{SeriesType, commands};
 use coterie_types::DataType;
 
 use super::host::{run, run_on_keys};
-use crate::executor::spec::{
-    Categories, CommandSpec, Flags, Handler, KeyFlags, KeySpec, Locks, Parts, command,
-};
 
 pub static TYPES: &[&dyn DataType] = &[&SeriesType];
 

@@ -1,14 +1,14 @@
 //! Command table of Bloom filters.
 
+use coterie_executor::executor::spec::{
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, double,
+    integer, one_of, word,
+};
+use coterie_executor::executor::{Call, CommandResult};
 use coterie_sketches::bloom::{Settings, commands};
 use coterie_types::command::{self, Outcome};
 
 use super::{BY_CHUNK, CAPACITY, CHUNK, CURSOR, EXPANSION, ITEM, ITEMS, NOCREATE};
-use crate::executor::spec::{
-    Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, double,
-    integer, one_of, word,
-};
-use crate::executor::{Call, CommandResult};
 use crate::modules::host::run;
 
 const BY_ITEM: &str = "O(K) for each item, K being the number of hash functions of all sub-filters";

@@ -1,12 +1,12 @@
 //! Command table of count-min sketches.
 
-use coterie_sketches::count_min::commands;
-
-use super::{DESTINATION, INCREMENTS, ITEMS, SOURCES};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Positions, command,
     double, integer,
 };
+use coterie_sketches::count_min::commands;
+
+use super::{DESTINATION, INCREMENTS, ITEMS, SOURCES};
 use crate::modules::host::{run, run_on_keys};
 
 const BY_ITEM: &str = "O(D) for each item, D being the depth";

@@ -1,13 +1,13 @@
 //! Command table of cuckoo filters.
 
+use coterie_executor::executor::spec::{
+    Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, integer,
+};
+use coterie_executor::executor::{Call, CommandResult};
 use coterie_sketches::cuckoo::{Settings, commands};
 use coterie_types::command::{self, Outcome};
 
 use super::{BY_CHUNK, CAPACITY, CHUNK, CURSOR, EXPANSION, ITEM, ITEMS, NOCREATE};
-use crate::executor::spec::{
-    Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, command, integer,
-};
-use crate::executor::{Call, CommandResult};
 use crate::modules::host::run;
 
 const BY_ITEM: &str = "O(N) for each item, N being the number of sub-filters";

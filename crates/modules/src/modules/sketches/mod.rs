@@ -8,7 +8,7 @@ pub mod top_k;
 
 pub use coterie_sketches::TYPES;
 
-use crate::executor::spec::{Argument, block, integer, key, string, word};
+use coterie_executor::executor::spec::{Argument, block, integer, key, string, word};
 
 const DESTINATION: Argument = key("destination");
 const SOURCES: Argument = key("source").of_key_spec(1).multiple();

@@ -1,15 +1,15 @@
 //! Command table of t-digests.
 
-use coterie_sketches::t_digest::commands;
-
-use super::{DESTINATION, SOURCES};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Positions,
     command, double, integer, word,
 };
-use crate::executor::{Call, CommandResult};
+use coterie_executor::executor::{Call, CommandResult};
+use coterie_sketches::t_digest::commands;
+use coterie_store::store::effect::Effect;
+
+use super::{DESTINATION, SOURCES};
 use crate::modules::host::{run, run_on_keys};
-use crate::store::effect::Effect;
 
 const BY_CENTROIDS: &str = "O((C+N) log(C)), C being the compression and N the number of arguments";
 const COMPRESSION: Argument = integer("compression").after("COMPRESSION").optional();

@@ -1,12 +1,12 @@
 //! Command table of top-k lists.
 
-use coterie_sketches::top_k::commands;
-
-use super::{INCREMENTS, ITEMS};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
     double, integer, word,
 };
+use coterie_sketches::top_k::commands;
+
+use super::{INCREMENTS, ITEMS};
 use crate::modules::host::run;
 
 const BY_ITEM: &str = "O(K+D) for each item, D being the depth";

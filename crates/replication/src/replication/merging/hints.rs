@@ -7,10 +7,11 @@
 
 use std::sync::Arc;
 
-use crate::engine;
+use coterie_disk::wal::{LogOffset, Record, TailError};
+use coterie_engine::engine;
+
 use crate::replication::peers::Peer;
 use crate::replication::{Replication, Routes};
-use crate::wal::{LogOffset, Record, TailError};
 
 /// Records of one look at the log; then others get their turn.
 const RECORDS_AT_ONCE: usize = 1024;

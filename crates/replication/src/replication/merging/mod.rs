@@ -17,13 +17,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::Service;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
 use super::intake::{Intakes, Message};
 use super::{Peer, Replication, wire};
-use crate::lock::Mutex;
-use crate::transport::Service;
 pub use read::ReadKey;
 pub use send::run as send_log;
 pub use sync::{Answer as SyncAnswer, Request as SyncRequest, run as sync_rounds};

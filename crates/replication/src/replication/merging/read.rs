@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_cluster::transport::{CallError, CallId, Inbound, Service};
+use coterie_disk::wal::{Durability, LogOffset};
+use coterie_engine::engine::preloading::Missing;
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
+use coterie_store::store::cold::{ColdError, Wait};
 use smallvec::SmallVec;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::aside::aside;
-use crate::engine::preloading::Missing;
 use crate::replication::Replication;
 use crate::replication::barrier::Quorum;
 use crate::replication::intake::wait_for_room;
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::waiters::TimedOut;
 use crate::replication::wire::{self, DigestItem};
-use crate::store::cold::{ColdError, Wait};
-use crate::transport::{CallError, CallId, Inbound, Service};
-use crate::wal::{Durability, LogOffset};
 
 /// A replica that has not answered after this long is not waited for alone: another one is asked too.
 const HEDGE_AFTER: Duration = Duration::from_millis(15);
@@ -187,7 +187,7 @@ impl Replication {
         let mut failed = 0;
         // Fewer are needed when one dies meanwhile, where the policy says so.
         while have.len() < self.others_needed(quorum) {
-            crate::seams::select! {
+            coterie_base::seams::select! {
                 answer = answers.recv() => match answer {
                     Some(Ok(answer)) if is_answer(&answer) => have.push(answer),
                     _ => {

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::{Inbound, Service};
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Engine;
+use coterie_engine::engine::preloading::{Missing, Window};
 use coterie_protocol::{Epoch, NodeId, PartitionId};
+use coterie_store::store::Half;
 
-use crate::engine::Engine;
-use crate::engine::preloading::{Missing, Window};
 use crate::replication::intake::{Intake, Message, Source, Taken};
 use crate::replication::wire::{self, Malformed, ReceivedRecords};
 use crate::replication::{Local, Routes};
-use crate::store::Half;
-use crate::transport::{Inbound, Service};
-use crate::wal::LogOffset;
 
 /// How long records wait for the epoch that they were routed under.
 const LEARNT_WITHIN: Duration = Duration::from_secs(1);

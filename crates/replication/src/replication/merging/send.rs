@@ -8,17 +8,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_cluster::transport::{Link, Service};
+use coterie_disk::wal::{Durability, LogOffset, Record, TailError};
+use coterie_engine::engine;
 use coterie_protocol::{Actor, Epoch};
 use smallvec::SmallVec;
 
 use super::hints::Skip;
-use crate::engine;
 use crate::replication::Replication;
 use crate::replication::outflow::{self, BATCH_BYTES, Ended, RETRY_AFTER, grown, sendable};
 use crate::replication::peers::Peer;
 use crate::replication::wire::{self, Reader, SentRecord};
-use crate::transport::{Link, Service};
-use crate::wal::{Durability, LogOffset, Record, TailError};
 
 /// How often it is looked whether this node has a new actor.
 const LOST_LOG_PAUSE: Duration = Duration::from_millis(200);
@@ -133,7 +133,7 @@ impl<'a> Stream<'a> {
             } else if reader.position() < limit {
                 self.send_batch(&mut reader, limit).await?;
             } else {
-                crate::seams::select! {
+                coterie_base::seams::select! {
                     grown = grown(&log, limit) => if !grown {
                         return Err(Ended::Stopped);
                     },
@@ -175,7 +175,7 @@ impl<'a> Stream<'a> {
     /// Sends what there is up to `limit`, or a batch of it.
     async fn send_batch(
         &mut self,
-        reader: &mut crate::wal::TailReader,
+        reader: &mut coterie_disk::wal::TailReader,
         limit: LogOffset,
     ) -> Result<(), Ended> {
         // Loaded after the limit: a record before it, of a partition that has just moved to the peer, was written

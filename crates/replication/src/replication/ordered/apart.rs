@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_order::{State, Term};
 use coterie_protocol::PartitionId;
 use tokio::time::Instant;
 
 use super::wire::{Ask, News};
-use crate::order::{State, Term};
 use crate::replication::Replication;
 use crate::replication::peers::Peer;
 

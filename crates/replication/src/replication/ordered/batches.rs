@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use coterie_base::aside::aside;
+use coterie_disk::wal::{Durability, LogOffset, Record, TailReader};
+use coterie_engine::engine::sections::{self, Section};
+use coterie_engine::engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START, StartBody};
+use coterie_order::Term;
 use coterie_protocol::{Actor, PartitionId};
+use coterie_store::store::intents::Intent;
 
 use super::wire::{self, About, Item};
-use crate::aside::aside;
-use crate::engine::StartBody;
-use crate::engine::sections::{self, Section};
-use crate::engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START};
-use crate::order::Term;
 use crate::replication::outflow::{BATCH_BYTES, Ended};
 use crate::replication::peers::Peer;
 use crate::replication::{Replication, Routes};
-use crate::store::intents::Intent;
-use crate::wal::{Durability, LogOffset, Record, TailReader};
 
 /// Distance to the log's end from which the next record may be so large that another thread reads it.
 const FAR_BYTES: u32 = 4 << 20;

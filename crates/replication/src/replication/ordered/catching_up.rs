@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::{NodeId, PartitionId};
 
-use crate::lock::Mutex;
 use crate::replication::Replication;
 
 /// The nodes whose current stream has brought all that was in their log when it began.

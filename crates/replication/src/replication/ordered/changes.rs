@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use coterie_base::audit::{AuditLog, Event, Kind};
+use coterie_base::lock::Mutex;
+use coterie_order::{NodeSet, Term};
 use coterie_protocol::{NodeId, PartitionId};
 
 use super::Fitness;
-use crate::lock::Mutex;
-use crate::order::{NodeSet, Term};
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
 

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use coterie_order::{Committed, PartitionCopy, Permit, Term};
 use coterie_protocol::PartitionId;
 
-use crate::order::{Committed, PartitionCopy, Permit, Term};
 use crate::replication::Replication;
 use crate::replication::peers::OWN;
 
-/// The store's [transitions](crate::store::Store::transitions) when the replica of the group was last found complete, and
+/// The store's [transitions](coterie_store::store::Store::transitions) when the replica of the group was last found complete, and
 /// partial. Finding that out locks every partition.
 pub(super) struct Completeness {
     complete_at: AtomicU64,
@@ -49,7 +49,7 @@ impl Replication {
 
     /// Returns `true` only if a copy is a state that its partition had, and no failover can undo it. Asks no other node.
     pub fn is_known_committed(&self, partition: PartitionId, copy: &PartitionCopy) -> bool {
-        crate::seams::plant!(ShowsUncommitted, return true);
+        coterie_base::seams::plant!(ShowsUncommitted, return true);
         let (leaders, term, end) = (
             &self.ordered.leaders,
             copy.position().term,

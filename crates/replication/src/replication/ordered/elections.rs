@@ -9,26 +9,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use coterie_base::clock;
+use coterie_base::lock::{Mutex, MutexGuard};
+use coterie_cluster::transport::Service;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Takeover;
+use coterie_order::group::Ballot;
+use coterie_order::{Choice, NodeSet, Position, RecentVotes, Sets, Term, Vote, choose, vouch};
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::wire::{Answer, Ask, Claim, Vacancy};
-use crate::clock;
-
 use super::apart::Apart;
 use super::group::FIRST;
 use super::leaderless::Leaderless;
-use crate::engine::Takeover;
-use crate::lock::{Mutex, MutexGuard};
-use crate::order::group::Ballot;
-use crate::order::{Choice, NodeSet, Position, RecentVotes, Sets, Term, Vote, choose, vouch};
+use super::wire::{Answer, Ask, Claim, Vacancy};
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
-use crate::transport::Service;
-use crate::wal::LogOffset;
 
 /// How often it is looked whether a partition has no leader.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -73,7 +72,7 @@ impl Elections {
 
     /// Notes that a replica has deposed this node by a later term, which the next campaign must exceed.
     pub fn note_deposed(&self, partition: PartitionId, by: Term) {
-        crate::seams::plant!(ForgetsHigherTerm, return);
+        coterie_base::seams::plant!(ForgetsHigherTerm, return);
         self.deposed_by.lock().insert(partition, by);
     }
 

@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use coterie_disk::wal::LogOffset;
 use tokio::time::Instant;
 
 use super::Fitness;
 use crate::replication::{Peer, Peers};
-use crate::wal::LogOffset;
 
 /// Lag that a follower may have, besides its round trip.
 const LAG_MAX: Duration = Duration::from_millis(10);

@@ -14,22 +14,22 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_cluster::transport::{Inbound, Service};
+use coterie_disk::wal::{Durability, LogOffset};
+use coterie_engine::engine::preloading::{Missing, Window};
+use coterie_engine::engine::{Change, MANY, NotJoined, StartBody, TakesLong};
+use coterie_order::{Joined, PartitionCopy, Term};
 use coterie_protocol::{Actor, Epoch, NodeId, PartitionId, Version};
+use coterie_store::store::{Half, PREFETCH_KEYS};
 
 use super::ReadIndex;
 use super::parts::{self, Added, Parts};
 use super::wire::{self, Batch, Item, News};
-use crate::aside::aside;
-use crate::engine::preloading::{Missing, Window};
-use crate::engine::{Change, MANY, NotJoined, StartBody, TakesLong};
-use crate::order::{Joined, PartitionCopy, Term};
 use crate::replication::barrier::Local;
 use crate::replication::compression::expand;
 use crate::replication::intake::{Intake, Message, Source, Taken};
 use crate::replication::wire::Malformed;
-use crate::store::{Half, PREFETCH_KEYS};
-use crate::transport::{Inbound, Service};
-use crate::wal::{Durability, LogOffset};
 
 /// Interval at which it is looked whether more parts of a batch can come.
 const PARTS_LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -446,7 +446,7 @@ impl Follower {
     /// Returns whether a batch was sent for an earlier move of a partition to this node. It must not bring the copy in step,
     /// since the stream goes on without the changes between the two moves.
     fn is_outdated(&self, (epoch, partition): (Epoch, PartitionId)) -> bool {
-        crate::seams::plant!(TakesEarlierMove, return false);
+        coterie_base::seams::plant!(TakesEarlierMove, return false);
         let store = self.source.replication.engine.store();
         store.lock(partition).joined_since() > epoch
     }

@@ -5,11 +5,11 @@
 
 use std::sync::atomic::Ordering;
 
+use coterie_order::group::{self, Ballot};
+use coterie_order::{Choice, Term, choose};
 use coterie_protocol::PartitionId;
 
 use super::elections::Claims;
-use crate::order::group::{self, Ballot};
-use crate::order::{Choice, Term, choose};
 use crate::replication::Replication;
 use crate::replication::peers::Peer;
 
@@ -47,7 +47,7 @@ impl Replication {
 
     /// Chooses the leader of the group (G2); `None` if each partition may have its own.
     pub(super) fn group_choice(&self, claims: &Claims) -> Option<Choice> {
-        crate::seams::plant!(ElectsPartitionsApart, return None);
+        coterie_base::seams::plant!(ElectsPartitionsApart, return None);
         let routes = self.routes();
         let ballots: Vec<Ballot> = routes
             .partitions()
@@ -65,7 +65,7 @@ impl Replication {
     }
 
     fn is_dissolved(&self, term: Term) -> bool {
-        crate::seams::plant!(DissolvesByTopology, return !self.routes().wants_group());
+        coterie_base::seams::plant!(DissolvesByTopology, return !self.routes().wants_group());
         let mut begun = self
             .engine
             .store()

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use coterie_base::aside::try_aside;
+use coterie_base::lock::Mutex;
+use coterie_cluster::topology::{Member, MemberState};
+use coterie_cluster::transport::sending_time;
+use coterie_disk::wal::NoRoom;
+use coterie_order::NodeSet;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::aside::try_aside;
-use crate::lock::Mutex;
-use crate::order::NodeSet;
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
-use crate::topology::{Member, MemberState};
-use crate::transport::sending_time;
-use crate::wal::NoRoom;
 
 /// The shortest round trip of this time counts, since pings wait behind large frames.
 const WINDOW: Duration = Duration::from_secs(1);

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use coterie_base::lock::{Mutex, place};
 use coterie_protocol::PartitionId;
 use tokio::time::Instant;
-
-use crate::lock::{Mutex, place};
 
 /// Number of words of a [`Partitions`].
 const WORDS: usize = 4;
@@ -160,7 +159,7 @@ impl Lacking {
     /// Whether it lacks any of these partitions.
     #[inline]
     pub fn has_any(&self, partitions: &Partitions) -> bool {
-        crate::seams::plant!(CountsCopyApart, return false);
+        coterie_base::seams::plant!(CountsCopyApart, return false);
         let mut words = self.all.iter().zip(partitions.0);
         words.any(|(word, asked)| word.load(Ordering::Acquire) & asked != 0)
     }

@@ -1,22 +1,21 @@
 //! The leader of each partition, as far as this node knows.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use coterie_base::clock::now_ns;
+use coterie_base::lock::Mutex;
+use coterie_base::seams::watch;
+use coterie_disk::wal::LogOffset;
+use coterie_order::{NodeSet, Sets, Term};
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::group::FIRST;
-use crate::clock::now_ns;
-use crate::lock::Mutex;
-use crate::order::{NodeSet, Sets, Term};
 use crate::replication::peers::Peer;
-use crate::seams::watch;
-use crate::wal::LogOffset;
 
 /// Pause before this node asks another one again to lead a partition.
 const GIVEN_AGAIN_AFTER: Duration = Duration::from_secs(5);
@@ -167,8 +166,8 @@ impl Leaders {
     /// Returns whether this node has a lease to lead a partition in a term at this time.
     #[inline]
     pub fn has_lease(&self, partition: PartitionId, term: Term, now_ns: u64) -> bool {
-        crate::seams::plant!(ReadsWithoutLease, return true);
-        crate::seams::plant!(FollowerWrites, return true);
+        coterie_base::seams::plant!(ReadsWithoutLease, return true);
+        coterie_base::seams::plant!(FollowerWrites, return true);
         self.lease(partition, term).is_valid(term, now_ns)
     }
 

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::clock::now_ns;
+use coterie_disk::wal::{SystemFiles, replace_file};
+use coterie_order::{EXTENSION_MAX_NS, Lender};
 use tokio::time::sleep;
 
-use crate::aside::aside;
-use crate::clock::now_ns;
-use crate::order::{EXTENSION_MAX_NS, Lender};
 use crate::replication::Replication;
-use crate::wal::{SystemFiles, replace_file};
 
 /// A line with a number of nanoseconds. A node that has never extended a lease has no such file.
 const FILE: &str = "LEASE";
@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns the lender of a starting node. Blocks on the disk.
 pub(super) fn recover(directory: &Path) -> Lender {
-    crate::seams::plant!(ForgetsLeaseExtension, return Lender::new(now_ns(), 0));
+    coterie_base::seams::plant!(ForgetsLeaseExtension, return Lender::new(now_ns(), 0));
     let stored = read(directory);
     if stored.is_none() {
         tracing::warn!(

@@ -12,6 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::clock::{self, now_ns};
+use coterie_base::lock::{Mutex, place};
+use coterie_cluster::transport::{IDLE_PERIOD, Inbound, Service};
+use coterie_order::{
+    Bitmap, EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, NodeSet, Term, leased_until,
+};
 use coterie_protocol::{Actor, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -19,16 +25,10 @@ use tokio::time::{Instant, timeout};
 use super::Health;
 use super::group::FIRST;
 use super::wire::{LEASE, Renewal};
-use crate::clock::{self, now_ns};
-use crate::lock::{Mutex, place};
-use crate::order::{
-    Bitmap, EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, NodeSet, Term, leased_until,
-};
 use crate::replication::Replication;
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::routes::Routes;
 use crate::replication::staleness::TopologyReport;
-use crate::transport::{IDLE_PERIOD, Inbound, Service};
 
 /// Interval of the heartbeats to nodes that share no partition with this one. They only use its figures of health.
 const OTHERS_TOLD_EVERY: Duration = Duration::from_secs(5);

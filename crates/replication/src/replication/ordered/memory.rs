@@ -7,10 +7,10 @@
 use std::cell::LazyCell;
 use std::sync::atomic::Ordering;
 
+use coterie_engine::engine::EvictionPolicy;
+use coterie_order::NodeSet;
 use coterie_protocol::PartitionId;
 
-use crate::engine::EvictionPolicy;
-use crate::order::NodeSet;
 use crate::replication::Replication;
 use crate::replication::peers::OWN;
 

@@ -87,11 +87,11 @@ use super::Replication;
 use super::barrier::{Barrier, Condition, Quorum};
 use super::intake::Intakes;
 use super::peers::{OWN, Peer};
-pub use crate::clock::now_ns;
-use crate::order::{Term, commit_offset};
-use crate::topology::Topology;
-use crate::transport::{CallId, Inbound};
-use crate::wal::LogOffset;
+pub use coterie_base::clock::now_ns;
+use coterie_cluster::topology::Topology;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Term, commit_offset};
 pub(super) use follow::Follower;
 use health::Symptoms;
 use leases::Leases;
@@ -175,7 +175,7 @@ impl Replication {
                 false => Leader::Nobody,
             };
         }
-        crate::seams::plant!(FollowerWrites, return Leader::Own(term));
+        coterie_base::seams::plant!(FollowerWrites, return Leader::Own(term));
         match self.peer_of(term.leader()) {
             Some(peer) if self.peers.were_live(peer.bit()) => Leader::Peer(peer),
             Some(peer) if peer.is_out_of_reach() => self
@@ -189,7 +189,7 @@ impl Replication {
     /// Returns a node that may reach the leader of a partition, which this one can't: first another replica (R15). `None` if
     /// so few replicas can be reached that there may be no leader.
     fn relay(&self, partition: PartitionId, leader: &Peer) -> Option<Arc<Peer>> {
-        crate::seams::plant!(NoRelay, return None);
+        coterie_base::seams::plant!(NoRelay, return None);
         let routes = self.routes();
         let (sets, replicas) = (
             routes.route(partition).sets(),

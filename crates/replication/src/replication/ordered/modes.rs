@@ -8,18 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::databases::Databases;
+use coterie_cluster::transport::Service;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_order::{NodeSet, Term};
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
+use coterie_store::store::Half;
 use tokio::time::Instant;
 
 use super::wire::{Answer, Ask};
-use crate::aside::aside;
-use crate::order::{NodeSet, Term};
 use crate::replication::barrier::Barrier;
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::{Quorum, Replication};
-use crate::store::{Databases, Half};
-use crate::transport::Service;
 
 /// How often it is looked whether a database has to change over.
 const LOOK_EVERY: Duration = Duration::from_millis(40);

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coterie_engine::engine::Engine;
+use coterie_order::{NodeSet, Term};
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
@@ -16,14 +18,9 @@ use super::Fitness;
 use super::elections::vacancies;
 use super::group::FIRST;
 use super::wire::Ask;
-use crate::order::Term;
-use crate::replication::Quorum;
-
-use crate::engine::Engine;
-use crate::order::NodeSet;
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::routes::Route;
-use crate::replication::{Replication, Routes};
+use crate::replication::{Quorum, Replication, Routes};
 
 /// How often it is looked whether a copy is in step.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -160,7 +157,7 @@ impl Replication {
                 continue;
             };
             let is_new = !self.suits_topology(partition);
-            crate::seams::plant!(
+            coterie_base::seams::plant!(
                 KeepsLeading,
                 if !is_new {
                     continue;

@@ -7,13 +7,13 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
 use coterie_base::working_memory::Reservation;
+use coterie_disk::wal::{Log, MAX_PAYLOAD};
+use coterie_store::store::effect::Effect;
 
 use super::precopy::FRONT_BYTES;
-use crate::aside::aside;
 use crate::replication::wire::Malformed;
-use crate::store::effect::Effect;
-use crate::wal::{Log, MAX_PAYLOAD};
 
 /// Size of a part's slice. Only batches of several times that are cut.
 pub(super) const SLICE_BYTES: usize = 256 << 10;

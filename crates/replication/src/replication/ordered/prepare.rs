@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use coterie_order::NodeSet;
 use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::Fitness;
-use crate::order::NodeSet;
 use crate::replication::{Peer, Replication};
 
 /// One and a half intervals of lease requests. A false alarm only costs a sync.

@@ -13,6 +13,11 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
+use coterie_base::aside::aside;
+use coterie_cluster::transport::{Link, Service};
+use coterie_disk::wal::{LogOffset, TailError};
+use coterie_engine::engine::Piece;
+use coterie_order::Position;
 use coterie_protocol::{Actor, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
@@ -21,17 +26,12 @@ use super::flow_control::FlowControl;
 use super::parts::{self, PARTS_BYTES};
 use super::resync::Resync;
 use super::wire::{self, About, Item, News};
-use crate::aside::aside;
-use crate::engine::Piece;
-use crate::order::Position;
 use crate::replication::Replication;
 use crate::replication::compression::compress;
 use crate::replication::intake::QUEUED_BATCHES_MAX;
 use crate::replication::outflow::{self, Ended, RETRY_AFTER, grown, sendable};
 use crate::replication::peers::Peer;
 use crate::replication::thrift::PAUSE;
-use crate::transport::{Link, Service};
-use crate::wal::{LogOffset, TailError};
 use delayed_acknowledgements::Delay;
 use dormancy::Dormancy;
 use filling::Filling;
@@ -243,7 +243,7 @@ impl Sending<'_> {
                 self.peer.before_next_look(changed).await;
                 self.peer.ordered.set_complete(false);
             } else {
-                crate::seams::select! {
+                coterie_base::seams::select! {
                     grown = grown(&log, limit) => if !grown {
                         return Err(Ended::Stopped);
                     },
@@ -561,7 +561,7 @@ impl Replication {
             return;
         }
         if news.promised > copy.promised() {
-            crate::seams::plant!(IgnoresHigherTerm, return);
+            coterie_base::seams::plant!(IgnoresHigherTerm, return);
             leaders.refuse(news.partition);
             (self.ordered.elections).note_deposed(news.partition, news.promised);
             self.give_up(news.partition, news.promised);

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Takeover;
+use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
 use super::changes::Succession;
 use super::wire::Ask;
-use crate::engine::Takeover;
-use crate::order::Term;
 use crate::replication::Replication;
 use crate::replication::barrier::Barrier;
 use crate::replication::peers::Peer;
-use crate::wal::LogOffset;
 
 /// Interval at which a start that is not committed yet is checked against the topology.
 const CHECK_EVERY: Duration = Duration::from_millis(100);

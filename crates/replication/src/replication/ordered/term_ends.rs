@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use coterie_protocol::internal::Capability;
 use tokio::sync::Semaphore;
 
 use super::Leader;
 use super::group::FIRST;
-use crate::aside::aside;
-use crate::lock::Mutex;
-use crate::order::{Position, Term};
 use crate::replication::Replication;
-use crate::transport::endpoint::{Endpoint, Endpoints};
-use crate::wal::LogOffset;
 
 /// Asks the leader of a partition for the end of the last change that it has of an earlier term.
 const TERM_END: Endpoint<(PartitionId, u64), u64> = Endpoint {

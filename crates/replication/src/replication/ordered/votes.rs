@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use coterie_base::clock::now_ns;
+use coterie_base::databases::Databases;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_disk::wal::LogOffset;
+use coterie_order::Term;
 use coterie_protocol::{Actor, Epoch, PartitionId};
 
 use super::wire::{Answer, Ask, Claim, Told, Vacancy};
-use crate::clock::now_ns;
-use crate::order::Term;
 use crate::replication::Replication;
-use crate::store::Databases;
-use crate::transport::{CallId, Inbound};
-use crate::wal::LogOffset;
 
 impl Replication {
     fn exists(&self, partition: PartitionId) -> bool {
@@ -100,7 +100,7 @@ impl Replication {
         self.ordered.leaders.claim(partition);
         let recent = &self.ordered.elections.recent_votes;
         let Ok((standing, end)) = self.engine.promise(partition, term) else {
-            crate::seams::plant!(HidesLostVote, return None);
+            coterie_base::seams::plant!(HidesLostVote, return None);
             // A candidate syncs its own vote while it asks for others, so a power loss can make it go back to earlier terms.
             // The next answer must name this node's vote for it: counting up never reaches a cluster's first grouped term.
             if copy.promised().leader() == to {

@@ -21,13 +21,13 @@
 //! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, promised term `u64`,
 //! whether the copy is in step `u8`.
 
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_order::{Grant, Position, Standing, Term};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
 use super::health::Health;
-use crate::order::{Grant, Position, Standing, Term};
 use crate::replication::wire::{Malformed, Reader, put_bytes};
-use crate::wal::{LogOffset, Record};
 
 /// A partition, and the term that its leader has given up; 0 if it has given up none.
 pub type Vacancy = (PartitionId, u64);
@@ -508,7 +508,10 @@ mod tests {
     #[test]
     fn the_transport_recognizes_grants() {
         let message = Renewal::Granted(Grant::default()).encode();
-        assert_eq!(message[LEASE.len()], crate::transport::LEASE_GRANT);
+        assert_eq!(
+            message[LEASE.len()],
+            coterie_cluster::transport::LEASE_GRANT
+        );
     }
 
     fn item(tag: u8, number: u64, bytes: &[u8]) -> Item<'_> {

@@ -3,15 +3,15 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use coterie_base::lock::schedule::{Flaw, preemptible};
+use coterie_disk::wal::scheduled::Scene;
+use coterie_disk::wal::{Durability, LogOffset, RecordHeader};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId, Version};
 use shuttle::future::block_on;
 use shuttle::thread::{self, JoinHandle};
 
 use super::*;
-use crate::lock::schedule::{Flaw, preemptible};
 use crate::replication::barrier::{Quorum, Terms};
-use crate::wal::scheduled::Scene;
-use crate::wal::{Durability, LogOffset, RecordHeader};
 
 const PEER: u128 = 0b10;
 

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use coterie_executor::executor::digest::digest_digits;
 use coterie_protocol::OwnedRequest;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::command::{push_number, push_option};
-use crate::executor::digest::digest_digits;
 
 /// The digest of a value, as `DIGEST` returns it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

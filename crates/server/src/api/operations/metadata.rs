@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
+use coterie_executor::executor::readiness;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::node::leads::leads;
 use coterie_protocol::NodeId;
 
 use crate::api::{ApiError, Caller};
-use crate::executor::readiness;
-use crate::node::Node;
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::endpoints::Endpoints;
-use crate::node::leads::leads;
 
 pub struct Metadata {
     pub node_id: String,

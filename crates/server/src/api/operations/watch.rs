@@ -1,5 +1,8 @@
 //! A watch as a stream of encoded pages. It advances only while the client reads.
 
+use coterie_executor::node::clients::Charge;
+use coterie_feeds::changes::Keys;
+use coterie_feeds::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher, admit_key};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::watch::Page;
 use futures_util::Stream;
@@ -7,9 +10,6 @@ use tokio::time::Instant;
 
 use crate::api::streams::{Listener, Outlet};
 use crate::api::{ApiError, Caller, body};
-use crate::changes::Keys;
-use crate::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher, admit_key};
-use crate::node::clients::Charge;
 
 /// Turns a page, or the error that ends a watch, into the items of a stream.
 type Encoder<I> = fn(Result<Page, ApiError>) -> I;

@@ -2,19 +2,18 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::aside::aside;
+use coterie_cluster::topology::Policy;
+use coterie_executor::executor::readiness::obstacles;
+use coterie_executor::node::cluster_view::{ClusterView, Liveness, Slots};
+use coterie_executor::node::key_count::count_keys;
+use coterie_executor::node::leads::leads;
+use coterie_executor::node::{Node, Phase};
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
 use super::call::Call;
 use crate::api::{ApiError, Caller, Connection, Response, response};
-use crate::aside::aside;
-use crate::executor::readiness::obstacles;
-use crate::node::cluster_view::Slots;
-use crate::node::cluster_view::{ClusterView, Liveness};
-use crate::node::key_count::count_keys;
-use crate::node::leads::leads;
-use crate::node::{Node, Phase};
-use crate::topology::Policy;
 
 pub fn health(connection: &Connection) -> Response {
     let view = ClusterView::of(&connection.node);

@@ -4,18 +4,18 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_executor::executor::execute_one;
+use coterie_executor::node::clients::{Charge, Client};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
 use coterie_protocol::internal::delivery::Fence;
+use coterie_replication::replication::peers::NodeSet;
 use hyper::HeaderMap;
 use hyper::header::ACCEPT;
 
 use crate::api::json::CHUNK_BYTES;
 use crate::api::streams::{Listener, Outlet};
 use crate::api::{ApiError, Caller, Response, response};
-use crate::executor::execute_one;
-use crate::node::clients::{Charge, Client};
-use crate::replication::peers::NodeSet;
 
 /// Silence after which a comment is sent, since proxies and Node.js give up on a silent response.
 const HEARTBEAT: Duration = Duration::from_secs(15);

@@ -7,6 +7,9 @@ mod replies;
 
 use std::sync::Arc;
 
+use coterie_executor::executor::refusals::{is_refusal, runs_script};
+use coterie_executor::executor::reply::error_line;
+use coterie_executor::executor::{Flags, table};
 use coterie_protocol::{OwnedRequest, RespVersion};
 use hyper::Method;
 use hyper::body::Incoming;
@@ -16,9 +19,6 @@ use hyper::http::request::Parts;
 use super::json_body::{self, parse};
 use super::query::Query;
 use super::{ApiError, Caller, Connection, ErrorKind, Response, body, credentials};
-use crate::executor::refusals::{is_refusal, runs_script};
-use crate::executor::reply::error_line;
-use crate::executor::{Flags, table};
 use commands::{Command, Commands};
 use replies::Format;
 

@@ -1,11 +1,11 @@
 //! Executes a pipeline, in which each command succeeds or fails by itself: clients put unrelated calls into one.
 
+use coterie_executor::executor::reply::error_line;
 use coterie_protocol::frame::{elements, next_token};
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 
 use super::commands::Command;
 use crate::api::{ApiError, Caller};
-use crate::executor::reply::error_line;
 
 /// Where the reply to a command comes from.
 enum Step {

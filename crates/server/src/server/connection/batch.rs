@@ -4,19 +4,19 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Buf;
+use coterie_executor::executor::attempt::{Context, Outcome};
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::cold::ahead;
+use coterie_executor::executor::delay::Delay;
+use coterie_executor::executor::forward::batching;
+use coterie_executor::executor::pipeline::{FrontEnd, Next, Requests};
+use coterie_executor::executor::prefetch::Prepared;
+use coterie_executor::executor::session::{ReplyMode, Session};
+use coterie_executor::node::long_commands::Needs;
+use coterie_executor::node::request_latency::Phase;
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Request, Scanner};
 
 use super::{Connection, FLUSH_BYTES, Stream};
-use crate::executor::attempt::{Context, Outcome};
-use crate::executor::batch::Batch;
-use crate::executor::cold::ahead;
-use crate::executor::delay::Delay;
-use crate::executor::forward::batching;
-use crate::executor::pipeline::{FrontEnd, Next, Requests};
-use crate::executor::prefetch::Prepared;
-use crate::executor::session::{ReplyMode, Session};
-use crate::node::long_commands::Needs;
-use crate::node::request_latency::Phase;
 use crate::server::buffers;
 use crate::server::window::{AHEAD_BYTES, Window};
 

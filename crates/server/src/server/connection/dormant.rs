@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
+use coterie_executor::executor::session::{PackedSession, Session};
+use coterie_executor::executor::statistics::Pending;
+use coterie_executor::node::Node;
 
 use super::{Connection, Served, Stream};
-use crate::executor::session::{PackedSession, Session};
-use crate::executor::statistics::Pending;
-use crate::node::Node;
 use crate::server::socket::Socket;
 
 /// Most input that a dormant connection keeps, in bytes. It is copied on the way there and back.

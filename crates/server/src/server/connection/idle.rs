@@ -3,8 +3,9 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
+use coterie_executor::executor::turns::is_alone;
+
 use super::{Connection, End, Stream};
-use crate::executor::turns::is_alone;
 use crate::server::rounds::{Reader, Wait};
 
 /// Longer replies gain nothing from a shared system call.

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use bytes::BufMut;
+use coterie_config::config::OutputBufferLimit;
+use coterie_executor::executor::turns::note_read;
 use coterie_protocol::Scanner;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout_at;
 
 use super::{Connection, End, Stream};
-use crate::config::OutputBufferLimit;
-use crate::executor::turns::note_read;
 use crate::server::buffers::{self, READ_BYTES, RETAINED_BYTES, TURN_BYTES};
 
 impl<S: Stream> Connection<S> {

@@ -4,12 +4,16 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use bytes::Buf;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_executor::executor::reply_limit::Held;
+use coterie_executor::executor::session::Origin;
 use coterie_executor::executor::working_memory;
+use coterie_executor::node::Node;
 use coterie_protocol::RespVersion;
 use coterie_protocol::internal::client::BODY_LIMIT;
 use coterie_protocol::internal::{FrameError, Kind, PREAMBLE, Scan, Service, frame};
@@ -20,9 +24,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 
 use super::{Connection, End, FLUSH_BYTES, Stream};
-use crate::executor::reply_limit::Held;
-use crate::executor::session::Origin;
-use crate::node::Node;
 use crate::server::buffers;
 use crate::server::native::{Call, RUNNING_CALLS_MAX};
 

@@ -5,19 +5,19 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_executor::executor::attempt::{Outcome, attempt};
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::delay::Delay;
+use coterie_executor::executor::offload::run_aside;
+use coterie_executor::executor::retry::{Retry, Thread, retry};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::statistics::Pending;
+use coterie_executor::node::Node;
+use coterie_executor::node::long_commands::Needs;
+use coterie_executor::node::request_latency::Phase;
 use coterie_protocol::{Limits, Scanner};
 
 use super::{Connection, End, Stream};
-use crate::executor::attempt::{Outcome, attempt};
-use crate::executor::batch::Batch;
-use crate::executor::delay::Delay;
-use crate::executor::offload::run_aside;
-use crate::executor::retry::{Retry, Thread, retry};
-use crate::executor::session::Session;
-use crate::executor::statistics::Pending;
-use crate::node::Node;
-use crate::node::long_commands::Needs;
-use crate::node::request_latency::Phase;
 
 impl<S: Stream> Connection<S> {
     /// Executes the request at the start of the input on another thread.

@@ -4,11 +4,11 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 
+use coterie_executor::executor::commit::Remainder;
+use coterie_executor::node::request_latency::Phase;
 use tokio::time::timeout;
 
 use super::{Connection, End, Stream};
-use crate::executor::commit::Remainder;
-use crate::node::request_latency::Phase;
 
 /// Time that a client has for a part while the remainder holds request ids.
 const IDS_HELD_FOR: Duration = Duration::from_secs(1);

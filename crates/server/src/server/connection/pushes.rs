@@ -4,20 +4,20 @@
 //! the replies of a *segment* of the pipeline wait for a fence, and the messages that have come by then go before them.
 //! An invalidation follows a read of its key, though: the client would otherwise cache the old value for ever.
 
+use coterie_executor::executor::attempt::Outcome;
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::session::{Session, multi};
+use coterie_executor::executor::spec::{CommandSpec, Flags};
+use coterie_executor::executor::table;
+use coterie_executor::node::pubsub::pushed_by_thread;
+use coterie_executor::node::tracking::{Invalidation, KeySet};
 use coterie_protocol::internal::delivery::Fence;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{Request, RespVersion};
+use coterie_replication::replication::peers::NodeSet;
 
 use super::batch::Progress;
 use super::{Connection, Stream};
-use crate::executor::attempt::Outcome;
-use crate::executor::batch::Batch;
-use crate::executor::session::{Session, multi};
-use crate::executor::spec::{CommandSpec, Flags};
-use crate::executor::table;
-use crate::node::pubsub::pushed_by_thread;
-use crate::node::tracking::{Invalidation, KeySet};
-use crate::replication::peers::NodeSet;
 use crate::server::window::Window;
 
 /// Consecutive commands whose replies share a fence.

@@ -7,35 +7,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_base::wakeups::without_wakeups;
 use coterie_base::working_memory::SMALL_BYTES;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_config::acl::Account;
+use coterie_executor::executor::admission::permissions;
+use coterie_executor::executor::attempt::{Context, Outcome};
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::cold::ahead;
+use coterie_executor::executor::commit;
+use coterie_executor::executor::delay::Delay;
+use coterie_executor::executor::offload::Haste;
+use coterie_executor::executor::pipeline::{FrontEnd, Next};
+use coterie_executor::executor::prefetch::Prepared;
+use coterie_executor::executor::reply::{REPLY_LOST, Status, error_line};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::spec::Handler;
+use coterie_executor::executor::statistics::Pending;
+use coterie_executor::executor::turns::Wakeup;
+use coterie_executor::node::Node;
+use coterie_order::Term;
 use coterie_protocol::internal::batch::Call;
 use coterie_protocol::{PartitionId, Request};
+use coterie_replication::replication::ordered::Partitions;
+use coterie_replication::replication::{InBatch, Operation};
+use coterie_store::store::PREFETCH_KEYS;
 use tokio::time::Instant;
 
 use super::replies::Reply;
 use super::request::{Executed, Forwarded, first_locked, is_too_old, may_take_long, stays_locked};
-use crate::acl::Account;
-use crate::executor::admission::permissions;
-use crate::executor::attempt::{Context, Outcome};
-use crate::executor::batch::Batch;
-use crate::executor::cold::ahead;
-use crate::executor::commit;
-use crate::executor::delay::Delay;
-use crate::executor::offload::Haste;
-use crate::executor::pipeline::{FrontEnd, Next};
-use crate::executor::prefetch::Prepared;
-use crate::executor::reply::{REPLY_LOST, Status, error_line};
-use crate::executor::session::Session;
-use crate::executor::spec::Handler;
-use crate::executor::statistics::Pending;
-use crate::executor::turns::Wakeup;
-use crate::node::Node;
-use crate::order::Term;
-use crate::replication::ordered::Partitions;
-use crate::replication::{InBatch, Operation};
-use crate::store::PREFETCH_KEYS;
-use crate::transport::{CallId, Inbound};
-use crate::wakeups::without_wakeups;
 
 /// Size of the replies, and time, from which a batch is answered as far as it is executed. Its node sends the rest again,
 /// with a new time limit.
@@ -310,7 +310,7 @@ impl FrontEnd for Cursor {
             session.outstanding.withhold_from(start);
         }
         self.ends.push(out.len());
-        crate::seams::plant!(IgnoresPredecessor, return);
+        coterie_base::seams::plant!(IgnoresPredecessor, return);
         let item = &self.call.items[index];
         if item.writes && index + 1 < self.terms.len() && !is_recorded {
             self.interrupted

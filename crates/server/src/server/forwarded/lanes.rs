@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use coterie_base::seams::watch;
+use coterie_executor::executor::routing::router::routing_keys;
+use coterie_executor::executor::spec::{CommandSpec, Flags, Handler};
 use coterie_protocol::{PartitionId, Request};
+use coterie_store::store::Store;
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::executor::routing::router::routing_keys;
-use crate::executor::spec::{CommandSpec, Flags, Handler};
-use crate::store::Store;
 
 /// Number of keys beyond which a command counts as one on whole partitions.
 const KEYS_MAX: usize = 16;
@@ -129,10 +128,10 @@ impl Lanes {
 
 #[cfg(test)]
 mod tests {
+    use coterie_executor::executor::table;
     use coterie_protocol::{OwnedRequest, Partitions};
 
     use super::*;
-    use crate::executor::table;
 
     fn claim(line: &str) -> Claim {
         coterie_commands::commands::table::register();

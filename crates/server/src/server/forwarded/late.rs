@@ -4,15 +4,15 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 
 use coterie_base::strand;
+use coterie_cluster::transport::{Inbound, Service};
+use coterie_executor::executor::forward::time_limit::time_limit;
+use coterie_executor::node::Node;
+use coterie_replication::replication::Peer;
+use coterie_replication::replication::grace::LATE_TOLD_EVERY;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::request::LATE_AFTER;
-use crate::executor::forward::time_limit::time_limit;
-use crate::node::Node;
-use crate::replication::Peer;
-use crate::replication::grace::LATE_TOLD_EVERY;
-use crate::transport::{Inbound, Service};
 
 /// Number of late requests of one node, beyond which all its others wait, too.
 const REQUESTS_MAX: usize = 4096;

@@ -5,6 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::strand;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_executor::executor::commit;
+use coterie_executor::executor::commit::leader::is_committed;
+use coterie_executor::executor::session::Origin;
+use coterie_executor::node::Node;
+use coterie_executor::node::outstanding::Outstanding;
 use coterie_protocol::internal::batch::put_ends;
 use coterie_replication::replication::ordered::early_replies::EarlyReplies;
 use coterie_replication::replication::{Barrier, Peer, Replication};
@@ -12,12 +18,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::late::relay_notices;
-use crate::executor::commit;
-use crate::executor::commit::leader::is_committed;
-use crate::executor::session::Origin;
-use crate::node::Node;
-use crate::node::outstanding::Outstanding;
-use crate::transport::{CallId, Inbound};
 
 /// Number of replies that wait together at most.
 const TOGETHER_MAX: usize = 128;

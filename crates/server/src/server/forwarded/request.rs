@@ -5,7 +5,24 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_base::seams::has_threads;
 use coterie_base::working_memory::Consumer;
+use coterie_cluster::transport::{CallId, Inbound, sending_time};
+use coterie_executor::executor::attempt::{Outcome, attempt};
+use coterie_executor::executor::batch::Batch;
+use coterie_executor::executor::blocking::{Answer, Places};
+use coterie_executor::executor::delay::Delay;
+use coterie_executor::executor::forward::time_limit::request_bytes;
+use coterie_executor::executor::offload::{Haste, attempt_offloaded, needs};
+use coterie_executor::executor::reply::error;
+use coterie_executor::executor::retry::{Retry, Thread, retry};
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::spec::{CommandSpec, Handler};
+use coterie_executor::executor::statistics::Pending;
+use coterie_executor::executor::{CommandError, CommandResult, table, working_memory};
+use coterie_executor::node::Node;
+use coterie_executor::node::long_commands::{End, Needs};
 use coterie_protocol::{OwnedRequest, PartitionId};
 use tokio::sync::oneshot;
 use tokio::task::JoinError;
@@ -13,23 +30,6 @@ use tokio::time::timeout;
 
 use super::lanes::{Claim, Turn};
 use super::replies::wait_for_single;
-use crate::aside::aside;
-use crate::executor::attempt::{Outcome, attempt};
-use crate::executor::batch::Batch;
-use crate::executor::blocking::{Answer, Places};
-use crate::executor::delay::Delay;
-use crate::executor::forward::time_limit::request_bytes;
-use crate::executor::offload::{Haste, attempt_offloaded, needs};
-use crate::executor::reply::error;
-use crate::executor::retry::{Retry, Thread, retry};
-use crate::executor::session::Session;
-use crate::executor::spec::{CommandSpec, Handler};
-use crate::executor::statistics::Pending;
-use crate::executor::{CommandError, CommandResult, table, working_memory};
-use crate::node::Node;
-use crate::node::long_commands::{End, Needs};
-use crate::seams::has_threads;
-use crate::transport::{CallId, Inbound, sending_time};
 
 /// Age in milliseconds from which a forwarded write is refused, because its sender may have given up on this node and
 /// had it executed elsewhere.

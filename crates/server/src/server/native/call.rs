@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use coterie_base::working_memory::Consumer;
+use coterie_executor::executor::reply_limit::Held;
+use coterie_executor::executor::session::{Consistency, Origin, Session};
+use coterie_executor::executor::{CommandError, Pipeline, execute, reply};
+use coterie_executor::node::Node;
 use coterie_protocol::internal::client::{ClientCall, executed, read_call};
 use coterie_protocol::internal::execute::{ExecuteHead, Malformed};
 use coterie_protocol::internal::login::{SignedBlock, split_signed};
@@ -11,10 +15,6 @@ use coterie_protocol::{Epoch, OwnedRequest, RespVersion};
 use tokio::sync::oneshot;
 
 use super::{topology, user};
-use crate::executor::reply_limit::Held;
-use crate::executor::session::{Consistency, Origin, Session};
-use crate::executor::{CommandError, Pipeline, execute, reply};
-use crate::node::Node;
 
 /// Size of the header before the replies in the body of an answer, at most.
 const HEAD_BYTES: usize = 8;

@@ -14,16 +14,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use bytes::Bytes;
+pub(super) use call::Call;
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_executor::executor::reply_limit::Held;
+use coterie_executor::executor::session::Origin;
 use coterie_executor::executor::working_memory;
+use coterie_executor::node::Node;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-
-use crate::executor::reply_limit::Held;
-use crate::executor::session::Origin;
-use crate::node::Node;
-use crate::transport::{CallId, Inbound};
-pub(super) use call::Call;
 
 /// Maximum number of calls of one connection that wait to be executed. Beyond it, the client is disconnected.
 const QUEUED_CALLS_MAX: usize = 65_536;

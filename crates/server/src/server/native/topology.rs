@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 
+use coterie_cluster::topology::{Member, Step, Topology};
+use coterie_executor::executor::session::Origin;
+use coterie_executor::node::Node;
+use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::node::endpoints::Endpoints;
 use coterie_protocol::internal::client::{ClientMember, ClientTopology};
 use coterie_protocol::{NodeId, PartitionId};
-
-use crate::executor::session::Origin;
-use crate::node::Node;
-use crate::node::cluster_view::ClusterView;
-use crate::node::endpoints::Endpoints;
-use crate::topology::{Member, Step, Topology};
 
 /// Returns the topology for a client; `None` before there is one.
 pub(super) fn describe(node: &Node, origin: &Origin) -> Option<ClientTopology> {

@@ -1,15 +1,15 @@
 //! The checks of a user's call that a RESP connection makes in other ways. The executor checks the commands themselves.
 
+use coterie_config::acl::Account;
+use coterie_executor::executor::admission::permissions;
+use coterie_executor::executor::session::Session;
+use coterie_executor::executor::{CommandError, CommandResult, table};
+use coterie_executor::node::Node;
 use coterie_protocol::internal::login::{SignedBlock, cover};
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 use coterie_protocol::{DatabaseId, OwnedRequest};
 
 use super::call::{Ids, errors};
-use crate::acl::Account;
-use crate::executor::admission::permissions;
-use crate::executor::session::Session;
-use crate::executor::{CommandError, CommandResult, table};
-use crate::node::Node;
 
 const TOO_LONG: CommandError =
     CommandError::line("ERR An argument of this call exceeds proto-max-bulk-len");

@@ -1,9 +1,10 @@
 //! A block that owns its bytes, and its changes.
 
+use coterie_base::allocator::size_class;
+use coterie_base::seams::Limit;
+
 use super::view::BlockView;
 use super::{coded, fields, name_of, step};
-use crate::allocator::size_class;
-use crate::seams::Limit;
 use crate::store::containers::{buffer_bytes, give_back, reserve_to_class, splice};
 use crate::store::effect::Kind;
 

@@ -4,15 +4,16 @@
 //! a varint. A chunk of a module value is a shelf too, of [`Kind::String`], and its record has just its bytes.
 
 use std::any::Any;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
+use coterie_disk::tier::{Address, Loaded};
 use coterie_types::chunks::{Chunk, ChunkBytes, ColdBytes};
 
 use super::{Block, BlockView, ShelfSource, varint};
 use crate::store::cold::{ColdError, Wait};
 use crate::store::effect::Kind;
-use crate::tier::{Address, Loaded};
 
 /// The facts about a cold shelf that need no read. Checkpoints store them.
 #[derive(Clone, Copy)]

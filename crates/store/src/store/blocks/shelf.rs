@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+use coterie_base::allocator::size_class;
 
 use super::{Block, ColdShelf};
-use crate::allocator::size_class;
 use crate::store::containers::buffer_bytes;
 
 /// Memory of an `Arc` with a vector, in bytes.

@@ -9,9 +9,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use coterie_base::seams::Limit;
+
 use super::shelf::{Contents, Shelf};
 use super::{Block, BlockView, Item, Items, name_of};
-use crate::seams::Limit;
 use crate::store::containers::{buffer_bytes, give_back, reserve_to_class};
 use crate::store::effect::Kind;
 

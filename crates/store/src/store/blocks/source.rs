@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_base::lock::{Mutex, place};
+use coterie_disk::tier::{Address, FileId};
 use smallvec::SmallVec;
 
 use super::cold::{ColdShelf, ShelfStub};
-use crate::lock::{Mutex, place};
 use crate::store::Kind;
 use crate::store::cold::ColdSource;
-use crate::tier::{Address, FileId};
 
 /// The records that shelves address.
 #[derive(Default)]

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use coterie_disk::tier::Address;
 use coterie_types::chunks::Chunk;
 
 use super::cold::{ShelfStub, encode_record};
 use super::shelf::{Contents, Shelf};
 use super::{Block, Blocks, ColdShelf, ShelfSource};
 use crate::store::cold::{ColdError, Wait};
-use crate::tier::Address;
 
 /// A larger shelf, which has a single element, stays in memory.
 const SPILLED_BYTES_MAX: usize = 16 << 20;

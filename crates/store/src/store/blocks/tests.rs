@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
+use coterie_disk::tier::Address;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::*;
-use crate::lock::Mutex;
 use crate::store::cold::{ColdError, ColdSource, Wait};
 use crate::store::encode_fields;
-use crate::tier::Address;
 
 type Model = BTreeMap<u128, Vec<u8>>;
 

@@ -2,6 +2,7 @@
 //! key as an empty string.
 
 use bytes::{Buf, BufMut, Bytes};
+use coterie_disk::tier::Address;
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use super::{Stub, Summary};
@@ -9,7 +10,6 @@ use crate::store::effect::{Effect, Effects, MalformedEffect, Stamped};
 use crate::store::partition::discard;
 use crate::store::state::KeyState;
 use crate::store::{AccessClock, Entry, Half, Kind, Merged, Partition, Parts};
-use crate::tier::Address;
 
 const MALFORMED: MalformedEffect = MalformedEffect { at: 0 };
 

@@ -1,12 +1,12 @@
 //! The chunks of module values, each of which goes to disk as a shelf of its own.
 
+use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
 use coterie_types::chunks::{Chunk, Chunks};
 
 use super::{ColdError, Wait};
 use crate::store::module::unshared;
 use crate::store::{ColdShelf, Entry, Partition, ShelfCopy};
-use crate::tier::Address;
 
 /// A smaller chunk saves little beside its stub.
 const WORTHWHILE_BYTES: usize = 512;

@@ -1,5 +1,6 @@
 //! Brings cold values back: for a read, or for an effect that changes them.
 
+use coterie_disk::tier::Address;
 use coterie_protocol::{DatabaseId, Version};
 use smallvec::SmallVec;
 
@@ -7,7 +8,6 @@ use super::{ColdError, ColdSource, Stub, Wait};
 use crate::store::effect::{Effect, Kind};
 use crate::store::partition::discard;
 use crate::store::{AccessClock, Entry, Keyspace, Partition};
-use crate::tier::Address;
 
 /// An entry whose value can be read: the one in the table, or a temporary copy.
 pub enum Resident<'a> {

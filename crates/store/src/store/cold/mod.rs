@@ -34,9 +34,10 @@ pub(super) use self::stub::{Stub, Summary};
 pub use self::usage::ColdTotals;
 pub(super) use self::usage::Usage;
 pub(super) use self::value::Value;
+use coterie_disk::tier::{Address, FileId, FilePin, Loaded};
+
 use super::blocks::ShelfSource;
 use super::{Partition, Store};
-use crate::tier::{Address, FileId, FilePin, Loaded};
 
 /// How long a reader may wait for a value on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

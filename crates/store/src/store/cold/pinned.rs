@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
+use coterie_base::seams::Limit;
+use coterie_disk::tier::{FilePin, Loaded};
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::{ColdError, Wait};
-use crate::seams::Limit;
 use crate::store::reader::ReadError;
 use crate::store::{Entry, Partition, PartitionGuard, Store, View};
-use crate::tier::{FilePin, Loaded};
 
 /// Number of values that are read concurrently, and the size at which a batch has no more.
 const BATCH_KEYS: usize = 64;

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use coterie_disk::tier::Address;
 use coterie_protocol::{Actor, DatabaseId, Version};
 
 use super::{ColdError, ColdTotals, Stub, Summary, Wait};
-use crate::store::ValueType;
 use crate::store::blocks::{
     BlockView, Blocks, ColdShelf, ShelfCopy, ShelfSource, Shelves, name_of,
 };
 use crate::store::collection::{Bounds, Collection};
 use crate::store::effect::{Effect, Kind, MalformedEffect, StringEncoding};
-use crate::store::{Entry, Partition, PartitionGuard, Parts, Store};
-use crate::tier::Address;
+use crate::store::{Entry, Partition, PartitionGuard, Parts, Store, ValueType};
 
 /// Memory above which a list or stream goes by shelf.
 const LONG_BYTES: usize = 1 << 20;

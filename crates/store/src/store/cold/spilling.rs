@@ -1,12 +1,12 @@
 //! Replaces values by stubs, and changes the addresses of stubs.
 
 use bytes::Bytes;
+use coterie_disk::tier::Address;
 use coterie_protocol::{DatabaseId, Version};
 
 use super::{Stub, Summary, Value, Wait};
 use crate::store::register::Content;
 use crate::store::{Entry, Partition, PartitionGuard, ValueType};
-use crate::tier::Address;
 
 /// An encoded value, which is written or compressed while its partition is unlocked.
 pub struct ValueCopy {

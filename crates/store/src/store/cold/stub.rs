@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+use coterie_base::allocator::size_class;
+use coterie_disk::tier::Address;
 use coterie_protocol::Version;
 
 use super::Value;
-use crate::allocator::size_class;
 use crate::store::effect::StringEncoding;
 use crate::store::module::ValueType;
-use crate::tier::Address;
 
 /// No file has the number 0.
 const NOWHERE: Address = Address {

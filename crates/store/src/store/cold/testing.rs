@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use coterie_base::lock::Mutex;
+use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
 
 use super::{ColdError, ColdSource, ValueCopy, Wait};
-use crate::lock::Mutex;
 use crate::store::{AccessClock, Entry, Partition};
-use crate::tier::Address;
 
 #[derive(Default)]
 pub struct Disk {

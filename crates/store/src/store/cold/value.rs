@@ -7,12 +7,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_base::allocator::size_class;
+use coterie_disk::tier::compression::{decompress, decompressed_len};
 
 use super::{ColdError, ColdSource, Wait};
-use crate::allocator::size_class;
 use crate::store::collection::{Collection, Small};
 use crate::store::{Entry, Kind, ValueType, module};
-use crate::tier::compression::{decompress, decompressed_len};
 
 const PACKED: u8 = 1;
 const UNPACKED: u8 = 2;

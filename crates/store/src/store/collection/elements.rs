@@ -4,10 +4,10 @@
 //! New containers are added here: hardly any other code depends on which one is used.
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
+use coterie_base::allocator::size_class;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::views::Score;
-use crate::allocator::size_class;
 use crate::store::blocks::Blocks;
 use crate::store::containers::{Keyed, Scored, Sequence, SortedSet};
 use crate::store::effect::Kind;

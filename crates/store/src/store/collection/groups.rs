@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use coterie_base::allocator::size_class;
 use coterie_protocol::Version;
 
 use super::producers::Producers;
 use super::stream::{Attribute, ConsumerState, GroupState, PendingState, StreamId};
-use crate::allocator::size_class;
 
 /// Approximate overhead of a tree per element, in bytes.
 const NODE_SHARE: usize = 16;

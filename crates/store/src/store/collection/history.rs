@@ -12,12 +12,12 @@
 //! A trim of a stream removes everything written before it to elements below an ID. Of two trims, one can
 //! replace the other only if it is both later and higher.
 
+use coterie_base::allocator::size_class;
 use coterie_protocol::{Stamp, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::elements::{Elements, order_of};
 use super::{Collection, plain_register};
-use crate::allocator::size_class;
 use crate::store::Merged;
 use crate::store::blocks::name_of;
 use crate::store::digest::{Item, Sums, name_of_element, plain_item};

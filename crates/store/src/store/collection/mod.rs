@@ -30,12 +30,13 @@ use self::expiry::Expiries;
 use self::groups::Groups;
 use self::history::History;
 pub(super) use self::history::Trims;
+use coterie_base::allocator::size_class;
+
 use self::order::OrderIndex;
 use super::blocks::{BlockView, Blocks, name_of};
 use super::entry::Entry;
 use super::reader::Readers;
 use super::register::Register;
-use crate::allocator::size_class;
 use crate::store::effect::{Kind, StringEncoding};
 
 pub(super) use form::Form;

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use coterie_base::allocator::size_class;
+
 use super::stream::{Numbers, StreamId};
-use crate::allocator::size_class;
 
 /// First byte of the name of a receipt. Those below 4 belong to [`Attribute`](super::Attribute).
 const RECEIPT: u8 = 5;

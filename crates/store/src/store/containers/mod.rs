@@ -21,7 +21,7 @@ pub use score_index::{Bound, Members, ScoreIndex};
 pub use sequence::Sequence;
 pub use sorted_set::{Scored, SortedSet};
 
-use crate::allocator::size_class;
+use coterie_base::allocator::size_class;
 
 /// Memory of a vector's buffer, in bytes.
 pub(super) fn buffer_bytes<T>(vector: &Vec<T>) -> usize {

@@ -52,11 +52,12 @@ use self::raw::{
     LONG_NAME, METADATA, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
 };
 pub(super) use self::saved::SavedText;
+use coterie_base::allocator::size_class;
+
 use self::tail::Tail;
 use super::collection::{Collection, Small};
 use super::metadata::Metadata;
 use super::prefetch::{ENTRY_LINES, prefetch_line};
-use crate::allocator::size_class;
 use crate::store::effect::StringEncoding;
 
 /// Maximum length of an inline value in bytes; longer ones have an allocation of their own.

@@ -5,9 +5,10 @@ use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::Arc;
 
+use coterie_base::allocator::size_class;
+
 use super::Entry;
 use super::buffer::Buffer;
-use crate::allocator::size_class;
 use crate::store::cold::Stub;
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;

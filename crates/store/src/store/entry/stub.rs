@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use coterie_disk::tier::Address;
+
 use super::{Entry, Parts, Tail};
 use crate::store::cold::{Stub, Summary, Value};
 use crate::store::collection::{Form, Small};
 use crate::store::effect::Kind;
-use crate::tier::Address;
 
 // The unsafe code relies on these. Only its length tells a summary from a pointer.
 const _: () = {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use coterie_base::allocator::size_class;
+
 use super::INLINE_VALUE_BYTES_MAX;
 use super::buffer::{Buffer, Memory};
 use super::raw::{BOXED, MODULE, OBJECT, PACKED, STUB};
-use crate::allocator::size_class;
 use crate::store::cold::{Stub, Summary};
 use crate::store::collection::Collection;
 use crate::store::effect::StringEncoding;

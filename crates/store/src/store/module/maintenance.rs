@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::DatabaseId;
 
 use super::{MERGED_BYTES_MAX, Value};
-use crate::lock::Mutex;
 use crate::store::{Entry, Partition, Store};
 
 /// The notes of all partitions of a store about their module values.

@@ -3,11 +3,11 @@
 use std::iter::Peekable;
 use std::sync::Arc;
 
+use coterie_base::seams::Limit;
 use coterie_types::codec::Writer;
 use coterie_types::{SLICE_BYTES, Slices};
 
 use super::{Part, Partial, Tag, Value};
-use crate::seams::Limit;
 use crate::store::Entry;
 use crate::store::cold::{ColdError, read_chunks};
 use crate::store::effect::Effect;

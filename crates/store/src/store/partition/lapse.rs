@@ -3,11 +3,11 @@
 //! As for keys, this needs no log record: the time is stored in the field, so that every replica and every
 //! recovery comes to the same result. Expired fields are removed before a lookup of the hash.
 
+use coterie_base::events::Subkeys;
 use coterie_protocol::DatabaseId;
 
 use super::{Cause, Partition, Removal};
 use crate::store::departed::Departure;
-use crate::store::events::Subkeys;
 use crate::store::state::KeyState;
 
 impl Partition {

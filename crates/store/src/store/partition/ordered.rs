@@ -3,10 +3,11 @@
 //!
 //! Expiry is not a change: the partition's time says which keys are gone (`time.rs`). Only the leader lets it pass.
 
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, Standing, State, Term};
 use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, Time, discard};
-use crate::order::{PartitionCopy, Position, Standing, State, Term};
 use crate::store::cold::Wait;
 use crate::store::divergence::Progress;
 use crate::store::effect::{Effect, Effects, OperationId};
@@ -19,7 +20,6 @@ use crate::store::past::{Past, PastChange};
 use crate::store::replies::{Dictionary, Selection, Source};
 use crate::store::table::position;
 use crate::store::{Departure, ExpiryDetail};
-use crate::wal::LogOffset;
 
 /// State of an ordered partition besides its keys.
 #[derive(Default)]

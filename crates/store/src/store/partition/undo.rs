@@ -1,9 +1,9 @@
 //! Saves state before a change, to undo it.
 
+use coterie_base::seams::Limit;
 use coterie_protocol::{DatabaseId, Stamp, Version};
 
 use super::{Partition, discard};
-use crate::seams::Limit;
 use crate::store::collection::{Bounds, Collection, Extent, SavedElements, Trims};
 use crate::store::effect::{Effect, Kind};
 use crate::store::entry::{Entry, SavedText};

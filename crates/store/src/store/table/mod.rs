@@ -16,10 +16,10 @@ use std::ops::Range;
 
 pub use self::positions::{POSITION_BITS, position};
 use coterie_base::allocator::defragment::Defragment;
+use coterie_base::allocator::size_class;
 
 use self::positions::{bucket_hash, first_with_prefix, prefix_of};
 use super::buckets::{Buckets, Spot, TAG_BITS};
-use crate::allocator::size_class;
 
 /// A segment with more elements splits: they fill 64 buckets. Halves of this size fit their tables without growing at once.
 const SPLIT_ABOVE: usize = 368;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use coterie_base::lock::Mutex;
+use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::commands::{Commands, Payload, end_transaction};
-use crate::lock::Mutex;
-use crate::order::Position;
 use crate::store::cold::{Pinned, PinnedQueue, UnreadableKey};
 use crate::store::{Entry, Store};
 

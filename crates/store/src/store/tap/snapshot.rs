@@ -7,12 +7,12 @@
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
+use coterie_base::lock::Mutex;
 use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Serialize};
 
 use super::{Broken, Commands, LargeKey};
-use crate::lock::Mutex;
 use crate::store::cold::PinnedQueue;
 use crate::store::{Entry, Kind, Partition, PartitionGuard};
 

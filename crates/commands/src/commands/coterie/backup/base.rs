@@ -3,19 +3,19 @@
 use std::io;
 use std::sync::Arc;
 
+use coterie_base::aside::detach;
+use coterie_disk::wal::checkpoint::CheckpointError;
+use coterie_engine::engine::CheckpointClaim;
+use coterie_engine::engine::backup::{BasePart, SNAPSHOT_FAILED};
+use coterie_executor::executor::admission::region::check_complete;
+use coterie_executor::executor::session::backup::{BaseParts, Reading};
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use tokio::sync::mpsc;
 
 use super::{Field, Outcome, aside, partition, reading, reply};
-use crate::aside::detach;
 use crate::commands::acl;
-use crate::engine::CheckpointClaim;
-use crate::engine::backup::{BasePart, SNAPSHOT_FAILED};
-use crate::executor::admission::region::check_complete;
-use crate::executor::session::backup::{BaseParts, Reading};
-use crate::executor::{CommandError, Control};
-use crate::node::Node;
-use crate::wal::checkpoint::CheckpointError;
 
 /// Size of a part. One is being fetched, one waits, and one is being filled.
 const PART_BYTES: usize = 384 << 10;

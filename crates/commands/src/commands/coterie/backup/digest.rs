@@ -2,17 +2,17 @@
 
 use std::io;
 
+use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_executor::executor::forward::leaders::by_leader;
+use coterie_executor::executor::{CommandError, Control, forward};
+use coterie_executor::node::Node;
+use coterie_feeds::redis_replication::inbound::apply::session;
 use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
+use coterie_store::store::Checksum;
 
 use super::{Answer, Field, NOT_LED, Outcome, aside, partition, reply, vouch};
 use crate::commands::acl;
-use crate::engine::backup::UNFINISHED_RESTORE;
-use crate::executor::forward::{self, leaders::by_leader};
-use crate::executor::{CommandError, Control};
-use crate::node::Node;
-use crate::redis_replication::inbound::apply::session;
-use crate::store::Checksum;
 
 /// How far ahead the time of a checksum is at first, in milliseconds.
 const AHEAD_MS: u64 = 1000;

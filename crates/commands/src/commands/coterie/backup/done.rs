@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use coterie_executor::executor::{CommandError, Control, consensus};
+use coterie_executor::node::backup_bookmarks::{BACKUP_BOOKMARKS, Bookmarks};
+use coterie_executor::node::last_backup::LAST_BACKUP;
 use coterie_protocol::NodeId;
 
 use super::{Field, Outcome, number, reply};
 use crate::commands::acl;
-use crate::executor::{CommandError, Control, consensus};
-use crate::node::backup_bookmarks::{BACKUP_BOOKMARKS, Bookmarks};
-use crate::node::last_backup::LAST_BACKUP;
 
 pub fn done(call: &mut Control<'_, '_>) -> Outcome {
     let (node, until_ms) = (call.node.clone(), number(call, 2)?);

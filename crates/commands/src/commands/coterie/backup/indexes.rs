@@ -1,7 +1,8 @@
 //! `COTERIE.BACKUP INDEXES`: the definitions, aliases and synonyms of all indexes, and the dictionaries.
 
+use coterie_executor::executor::{CommandResult, Control};
+
 use crate::commands::acl;
-use crate::executor::{CommandResult, Control};
 
 pub fn indexes(call: &mut Control<'_, '_>) -> CommandResult {
     acl::admit_copy(call)?;

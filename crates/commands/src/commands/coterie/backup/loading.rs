@@ -1,9 +1,10 @@
 //! `COTERIE.BACKUP LOADING`: keeps clients from the data during a restore or import, and lets them in again.
 
+use coterie_executor::executor::{CommandError, Control, consensus};
+use coterie_executor::node::restore::RESTORING;
+
 use super::Outcome;
 use crate::commands::acl;
-use crate::executor::{CommandError, Control, consensus};
-use crate::node::restore::RESTORING;
 
 pub fn loading(call: &mut Control<'_, '_>) -> Outcome {
     acl::admit_restore(call)?;

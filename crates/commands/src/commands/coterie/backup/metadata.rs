@@ -1,12 +1,12 @@
 //! `COTERIE.BACKUP METADATA`: the history of users, libraries, indexes, policies and cluster-wide settings.
 
+use coterie_executor::executor::admission::permissions;
+use coterie_executor::executor::{CommandError, Control};
+use coterie_executor::node::{last_backup, metadata_history};
 use coterie_protocol::OwnedRequest;
 
 use super::{Field, Outcome, aside, number, reply};
 use crate::commands::acl;
-use crate::executor::admission::permissions;
-use crate::executor::{CommandError, Control};
-use crate::node::{last_backup, metadata_history};
 
 pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
     acl::admit_copy(call)?;

@@ -1,11 +1,12 @@
 //! Command table of operations on several sorted sets.
 
-use super::SORTED_SET;
-use crate::commands::sorted_sets::algebra;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, command, integer, key,
     one_of, word,
 };
+
+use super::SORTED_SET;
+use crate::commands::sorted_sets::algebra;
 
 const AGGREGATE: Argument = one_of(
     "aggregate",

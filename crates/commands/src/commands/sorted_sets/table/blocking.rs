@@ -1,11 +1,12 @@
 //! Command table of the sorted set commands that can wait.
 
-use super::SORTED_SET;
-use crate::commands::sorted_sets::blocking;
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, command, double, integer,
     one_of, word,
 };
+
+use super::SORTED_SET;
+use crate::commands::sorted_sets::blocking;
 
 const TIMEOUT: Argument = double("timeout");
 

@@ -1,11 +1,12 @@
 //! Command table of single members.
 
-use super::SORTED_SET;
-use crate::commands::sorted_sets::{add, members, pop, random};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Plain, Portable,
     block, command, double, integer, one_of, pattern, string, word,
 };
+
+use super::SORTED_SET;
+use crate::commands::sorted_sets::{add, members, pop, random};
 
 const BY_POPPED: &str = "O(log N) for each result, among N members";
 const OF_RANK: &[Argument] = &[

@@ -10,7 +10,7 @@ pub use blocking::BLOCKING_COMMANDS;
 pub use members::MEMBER_COMMANDS;
 pub use ranges::RANGE_COMMANDS;
 
-use crate::executor::spec::{Categories, CommandSpec};
+use coterie_executor::executor::spec::{Categories, CommandSpec};
 
 /// Common properties of the sorted set commands.
 const SORTED_SET: CommandSpec = CommandSpec::NEW

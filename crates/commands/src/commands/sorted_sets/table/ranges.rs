@@ -1,11 +1,12 @@
 //! Command table of ranges of members.
 
-use super::SORTED_SET;
-use crate::commands::sorted_sets::{range, span};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Portable, block, command,
     double, integer, key, one_of, string, word,
 };
+
+use super::SORTED_SET;
+use crate::commands::sorted_sets::{range, span};
 
 const LIMIT: Argument = block("offset_count", &[integer("offset"), integer("count")])
     .after("LIMIT")

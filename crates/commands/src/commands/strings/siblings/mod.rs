@@ -3,14 +3,14 @@
 mod context;
 mod table;
 
+use coterie_base::events::EventClasses;
+use coterie_engine::engine::{Replacement, Transaction};
+use coterie_executor::executor::{Call, CommandError, CommandResult};
 use coterie_protocol::{Stamp, Version};
+use coterie_store::store::{Entry, Kind};
 
 use super::set::{Condition, Expiry, SetOptions};
 use crate::commands::value::string_of;
-use crate::engine::{Replacement, Transaction};
-use crate::executor::{Call, CommandError, CommandResult};
-use crate::store::events::EventClasses;
-use crate::store::{Entry, Kind};
 use context::Contexts;
 
 pub use table::COMMANDS;

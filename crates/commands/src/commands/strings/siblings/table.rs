@@ -1,10 +1,11 @@
 //! Command table of the commands on siblings.
 
-use crate::commands::strings::conditional_table::EXPIRATION;
-use crate::commands::strings::table::{STRING, VALUE};
-use crate::executor::spec::{
+use coterie_executor::executor::spec::{
     Argument, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Plain, command, string,
 };
+
+use crate::commands::strings::conditional_table::EXPIRATION;
+use crate::commands::strings::table::{STRING, VALUE};
 
 const CONTEXT: Argument = string("context");
 

@@ -38,7 +38,7 @@ fn follow_batch(engine: &Engine, transactions: &[&[&str]]) -> (usize, usize) {
     let (mut tail, mut logged) = (engine.log.tail(engine.log.appended()).unwrap(), 0);
     let taken =
         engine.follow_in_parallel(&Vec::from_iter(records.iter().map(|it| (it.0, &it.1[..]))));
-    let count = |_: &crate::wal::Record<'_>| {
+    let count = |_: &coterie_disk::wal::Record<'_>| {
         logged += 1;
         true
     };

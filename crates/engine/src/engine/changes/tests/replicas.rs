@@ -2,15 +2,15 @@
 
 use std::sync::mpsc;
 
+use coterie_base::events::EventClasses;
+use coterie_order::Term;
 use coterie_protocol::Epoch;
+use coterie_store::store::PastChange;
+use coterie_store::store::effect::encode_expiry;
 
 use super::*;
 use crate::engine::history::LoggedChange;
 use crate::engine::{Report, Role, StartBody, Wanted};
-use crate::order::Term;
-use crate::store::PastChange;
-use crate::store::effect::encode_expiry;
-use crate::store::events::EventClasses;
 
 pub(super) const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
 const SECOND: Term = FIRST.next_grouped(Actor(2));

@@ -1,12 +1,12 @@
 //! Transactions of a follower whose partitions are resynchronized one by one, in generated orders.
 
+use coterie_order::PartitionCopy;
 use proptest::prelude::*;
 
 use super::batches::record_of;
 use super::replicas::{FIRST, at, encoded, follower};
 use super::*;
 use crate::engine::history::LoggedChange;
-use crate::order::PartitionCopy;
 
 /// A key of each partition.
 const KEYS: [&str; 2] = ["b", "a"];

@@ -6,7 +6,7 @@ use super::*;
 fn a_torn_claim_is_repeated() {
     let disk = Arc::new(MemoryStore::default());
     disk.append(0, 0, b"torn").unwrap();
-    let tier = crate::tier::Tier::open(disk).unwrap();
+    let tier = coterie_disk::tier::Tier::open(disk).unwrap();
     assert_eq!(
         [1, 2, 1].map(|id| tier.claim(id).is_ok()),
         [true, false, true]

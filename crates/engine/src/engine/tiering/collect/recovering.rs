@@ -5,10 +5,11 @@
 
 use std::io;
 
+use coterie_disk::tier::FileId;
+
 use crate::engine::Engine;
 use crate::engine::tiering::Spilled;
 use crate::engine::tiering::budget::Usage;
-use crate::tier::FileId;
 
 impl Engine {
     /// Spills until memory is below its limit, or nothing helps. Recovery's files begin with `first_file`. No thread may

@@ -2,10 +2,11 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
-
 use std::time::Instant;
 
+use coterie_disk::wal::NoRoom;
 use coterie_protocol::{ReplyWriter, Request};
+use coterie_store::store::effect::Effect;
 
 use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
 use crate::executor::admission::resources::{UNCHECKED_BYTES, check_growth};
@@ -24,8 +25,6 @@ use crate::executor::{CommandError, CommandResult, Deferred, distributed, reply_
 use crate::node::Node;
 use crate::node::statistics::Tally;
 use crate::node::tracking::Writer;
-use crate::store::effect::Effect;
-use crate::wal::NoRoom;
 
 /// Number of arguments up to which a write may build its effects before they are reserved.
 const UNRESERVED_ARGUMENTS: usize = 1024;

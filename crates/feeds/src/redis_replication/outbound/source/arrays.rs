@@ -4,14 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use coterie_base::lock::Mutex;
 use coterie_protocol::DatabaseId;
-
-use crate::lock::Mutex;
-use crate::rdb::export::Tally;
-use crate::rdb::requirement::Requirement;
-use crate::rdb::tap::FileEncoder;
-use crate::store::tap::KeyEncoder;
-use crate::store::{Entry, Store};
+use coterie_store::rdb::export::Tally;
+use coterie_store::rdb::requirement::Requirement;
+use coterie_store::rdb::tap::FileEncoder;
+use coterie_store::store::tap::KeyEncoder;
+use coterie_store::store::{Entry, Store};
 
 /// An encoder that notes the arrays that the file lacks.
 pub(super) struct Encoder {

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use coterie_base::lock::{Mutex, place};
+use coterie_executor::node::{Node, usable_memory};
 use coterie_protocol::PartitionId;
+use coterie_store::rdb::cold::{ColdKeys, Output};
+use coterie_store::rdb::export::Tally;
+use coterie_store::rdb::requirement::Requirement;
+use coterie_store::store::tap::{Broken, LoadError, Snapshot};
 
 use super::arrays::{Encoder, HeldArrays};
 use super::read_ahead::ReadAhead;
 use super::{Answer, PIECE_BYTES, SourceError, whole_bytes_max};
-use crate::lock::{Mutex, place};
-use crate::node::{Node, usable_memory};
-use crate::rdb::cold::{ColdKeys, Output};
-use crate::rdb::export::Tally;
-use crate::rdb::requirement::Requirement;
-use crate::store::tap::{Broken, LoadError, Snapshot};
 
 /// Time after which a piece is sent although it is not full, so that nobody times out.
 const PIECE_WITHIN: Duration = Duration::from_millis(500);

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use coterie_base::databases::Databases;
+use coterie_engine::engine::preloading::Window;
 use coterie_protocol::{DatabaseId, Epoch, PartitionId, Stamp, Version};
+use coterie_store::store::PartitionGuard;
+use coterie_store::store::cold::{ColdError, Wait};
+use coterie_store::store::effect::Stamped;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::message::{Answer, KeyDigest, Leaves, Omitted, Request};
 use super::{Replication, Summary, SyncError};
-use crate::engine::preloading::Window;
 use crate::replication::peers::Peer;
-use crate::store::cold::{ColdError, Wait};
-use crate::store::effect::Stamped;
-use crate::store::{Databases, PartitionGuard};
-use xxhash_rust::xxh3::xxh3_64;
 
 /// Buckets whose keys are asked for at a time.
 const BUCKETS_AT_ONCE: usize = 16;

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_cluster::transport::endpoint::encode;
+use coterie_cluster::transport::{CallError, Inbound, Service};
 use coterie_protocol::{NodeId, PartitionId, Version};
 
 use crate::replication::Replication;
 use crate::replication::compression::{compress, expand};
 use crate::replication::peers::{OWN, Peer};
-use crate::transport::endpoint::encode;
-use crate::transport::{CallError, Inbound, Service};
 use message::Omitted;
 pub use message::{Answer, Request};
 

@@ -37,7 +37,7 @@ pub async fn run(replication: Arc<Replication>) {
         if interval > 0 && last_round.is_none_or(|last| last.elapsed() >= pause) {
             replication.round().await;
             // A little jitter keeps nodes that started together apart.
-            jitter = crate::seams::random_range(0.0..0.125);
+            jitter = coterie_base::seams::random_range(0.0..0.125);
             last_round = Some(Instant::now());
         }
     }

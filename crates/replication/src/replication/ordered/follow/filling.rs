@@ -1,19 +1,18 @@
 //! Takes in the keys with which a leader fills a copy, and its changes meanwhile.
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::preloading::edits;
+use coterie_engine::engine::salvage::has_damage;
+use coterie_engine::engine::{Change, Engine, LONG_PIECE_BYTES, continues_module, has_part};
+use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
+use coterie_store::store::effect::Effects;
 
 use super::{Follower, news_of};
-use crate::aside::aside;
-use crate::engine::preloading::edits;
-use crate::engine::salvage::has_damage;
-use crate::engine::{Change, Engine, LONG_PIECE_BYTES};
-use crate::engine::{continues_module, has_part};
-use crate::order::{Position, Term};
 use crate::replication::ordered::wire::News;
 use crate::replication::wire::Malformed;
-use crate::store::effect::Effects;
-use crate::wal::LogOffset;
 
 /// The state of a copy's full resynchronization.
 #[derive(Clone, Copy)]
@@ -131,7 +130,7 @@ impl Follower {
             return work(&engine);
         }
         aside(move || {
-            crate::allocator::arena::join();
+            coterie_base::allocator::arena::join();
             work(&engine)
         })
         .await

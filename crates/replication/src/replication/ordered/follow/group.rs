@@ -1,16 +1,16 @@
 //! Takes in the records of a group's leader that have a section for each partition.
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
 use coterie_base::seams::{self, FastPath};
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::sections::{self, Section};
+use coterie_engine::engine::{Change, MANY, START, StartBody, TakesLong};
 use coterie_protocol::{Actor, Epoch};
 
 use super::{Follower, news_of};
-use crate::aside::aside;
-use crate::engine::sections::{self, Section};
-use crate::engine::{Change, MANY, START, StartBody, TakesLong};
 use crate::replication::ordered::wire::{Item, News};
 use crate::replication::wire::Malformed;
-use crate::wal::LogOffset;
 
 impl Follower {
     /// Takes in an item for several partitions. Returns the end of its last record in the own log.

@@ -4,15 +4,15 @@
 //! replica under its lock. The thread stops at the first change that is not taken, so it leaves no gap behind a fence.
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::preloading::Window;
+use coterie_engine::engine::{Change, Engine, MANY};
+use coterie_store::store::PREFETCH_KEYS;
 
 use super::Follower;
-use crate::aside::aside;
-use crate::engine::preloading::Window;
-use crate::engine::{Change, Engine, MANY};
 use crate::replication::ordered::wire::{Batch, CHANGE_HEAD_BYTES, Item};
 use crate::replication::outflow::BATCH_BYTES;
-use crate::store::PREFETCH_KEYS;
-use crate::wal::LogOffset;
 
 /// Size of a batch from which applying it costs much more than two switches of threads.
 pub(super) const BYTES_MIN: usize = 8 * 1024;
@@ -68,7 +68,7 @@ fn apply_leading(
     changes: &[(Change, &[u8])],
     bytes: usize,
 ) -> (usize, Option<LogOffset>) {
-    crate::allocator::arena::join();
+    coterie_base::allocator::arena::join();
     let exists = |change: &Change| change.partition.0 < engine.store().layout().count();
     let (first, mut logged) = engine.follow_in_parallel(changes).unzip();
     let mut window = Window::default();

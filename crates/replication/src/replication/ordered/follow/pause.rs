@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_engine::engine::{MANY, sections};
 use coterie_protocol::DatabaseId;
+use coterie_store::store::effect::Effects;
 
 use super::Follower;
-use crate::engine::{MANY, sections};
 use crate::replication::ordered::wire::Item;
-use crate::store::effect::Effects;
 
 /// Interval at which a paused stream checks whether it can go on.
 const CHECK_EVERY: Duration = Duration::from_millis(100);

@@ -1,9 +1,9 @@
 //! Finds the cold values that the items of a batch need.
 
+use coterie_engine::engine::preloading::Missing;
+use coterie_engine::engine::{Engine, MANY, StartBody, sections};
 use coterie_protocol::PartitionId;
 
-use crate::engine::preloading::Missing;
-use crate::engine::{Engine, MANY, StartBody, sections};
 use crate::replication::ordered::wire::{Batch, Item};
 
 /// Returns the items of a message, as far as it is a valid batch.

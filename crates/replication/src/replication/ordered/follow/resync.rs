@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Engine;
+use coterie_engine::engine::preloading::Window;
 use coterie_protocol::{Epoch, PartitionId};
+use coterie_store::store::PREFETCH_KEYS;
 
 use super::{Follower, news_of};
-use crate::aside::aside;
-use crate::engine::Engine;
-use crate::engine::preloading::Window;
 use crate::replication::ordered::resync::wire::{Action, Step, begin_replay, read_steps};
 use crate::replication::ordered::wire::News;
 use crate::replication::wire::Malformed;
-use crate::store::PREFETCH_KEYS;
-use crate::wal::LogOffset;
 
 /// How far the steps of a batch were applied.
 enum Progress {
@@ -69,7 +69,7 @@ fn apply_all(
     (steps, first): (&[u8], usize),
     news: &mut Vec<News>,
 ) -> Result<Progress, Malformed> {
-    crate::allocator::arena::join();
+    coterie_base::allocator::arena::join();
     let steps = read_steps(steps, engine.store().layout().count())?;
     let mut window = Window::default();
     for (index, &(partition, step)) in steps.iter().enumerate().skip(first) {

@@ -6,18 +6,18 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use coterie_base::aside::aside;
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_disk::wal::MAX_PAYLOAD;
 use coterie_protocol::NodeId;
 use tokio::time::{Instant, timeout};
 
 use super::{FRONT_BYTES, KEPT_FOR, REFUSED, TAKEN};
-use crate::aside::aside;
-use crate::lock::Mutex;
 use crate::replication::Replication;
 use crate::replication::intake::wait_for_room;
 use crate::replication::ordered::parts;
 use crate::replication::wire::{Malformed, Reader};
-use crate::transport::{CallId, Inbound};
-use crate::wal::MAX_PAYLOAD;
 
 /// Size of the fields before a slice.
 const HEAD_BYTES: usize = 13;

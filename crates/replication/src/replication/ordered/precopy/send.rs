@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
+use coterie_base::lock::Mutex;
+use coterie_cluster::transport::{Link, Service, Transport};
+use coterie_disk::wal::Record;
+use coterie_engine::engine::{Precopied, Precopier};
 use coterie_protocol::{NodeId, PartitionId, Version};
 use tokio::time::Instant;
 
 use super::{KEPT_FOR, SLICE, TAKEN};
-use crate::engine::{Precopied, Precopier};
-use crate::lock::Mutex;
 use crate::replication::Replication;
 use crate::replication::ordered::parts::{PARTS_BYTES, SLICE_BYTES};
 use crate::replication::peers::Peer;
-use crate::transport::{Link, Service, Transport};
-use crate::wal::Record;
 
 /// How long a follower may take to answer, besides two round trips.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -121,7 +121,7 @@ impl<'a> Transfer<'a> {
 
 impl Precopier for Replication {
     fn precopy(&self, partition: PartitionId, payload: [&[u8]; 2]) -> Precopied {
-        let id = crate::seams::random_range(0..u64::MAX);
+        let id = coterie_base::seams::random_range(0..u64::MAX);
         let (bytes, mut offset) = (payload[0].len() + payload[1].len(), 0);
         let window = self.transport.window(PARTS_BYTES) / SLICE_BYTES;
         let (mut transfer, mut call) = (Transfer::new(self, partition), Vec::new());

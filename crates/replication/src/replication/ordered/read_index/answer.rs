@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
+use coterie_base::clock::now_ns;
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Committed, NodeSet, Permit, Term, commit_offset};
 use coterie_protocol::PartitionId;
 
 use super::ReadIndex;
-use crate::clock::now_ns;
-use crate::order::{Committed, NodeSet, Permit, Term, commit_offset};
 use crate::replication::peers::{OWN, Peer};
 use crate::replication::wire::Reader;
 use crate::replication::{Replication, Route};
-use crate::wal::LogOffset;
 
 impl Replication {
     /// Passes a request to the stream that answers it. `body` follows the first byte.

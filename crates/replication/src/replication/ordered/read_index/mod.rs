@@ -6,9 +6,9 @@
 mod answer;
 mod request;
 
+use coterie_order::{Committed, Permit, Term};
 use coterie_protocol::PartitionId;
 
-use crate::order::{Committed, Permit, Term};
 use crate::replication::wire::{Malformed, Reader};
 pub use request::{Asked, ReadRequests, Ticket};
 
@@ -34,7 +34,7 @@ impl ReadIndex {
     /// Returns whether it was requested after a ticket was drawn (F1).
     #[inline]
     pub fn serves(&self, ticket: Ticket) -> bool {
-        crate::seams::plant!(ReusesReadIndex, return true);
+        coterie_base::seams::plant!(ReusesReadIndex, return true);
         self.number >= ticket.0
     }
 
@@ -97,10 +97,10 @@ impl ReadIndex {
 
 #[cfg(test)]
 mod tests {
+    use coterie_disk::wal::LogOffset;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::wal::LogOffset;
 
     #[test]
     fn each_partition_gets_the_permit_of_its_run() {

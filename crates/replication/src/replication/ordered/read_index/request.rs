@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use coterie_base::lock::{Mutex, place};
+use coterie_cluster::transport::Service;
 use tokio::time::Instant;
 
 use super::{REQUEST, ReadIndex};
-use crate::lock::{Mutex, place};
 use crate::replication::Replication;
 use crate::replication::peers::Peer;
-use crate::transport::Service;
 
 /// A follower whose request takes longer than this, besides round trips, lags or has lost its leader.
 const LATE_AFTER: Duration = Duration::from_millis(20);

@@ -17,16 +17,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_cluster::transport::Link;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Engine;
+use coterie_order::Term;
 use coterie_protocol::PartitionId;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::aside::aside;
-use crate::engine::Engine;
-use crate::order::Term;
 use crate::replication::outflow::Ended;
 use crate::replication::{Peer, Replication};
-use crate::transport::Link;
-use crate::wal::LogOffset;
 pub(super) use negotiate::answer;
 use replay::Replay;
 
@@ -207,9 +208,10 @@ impl Resync {
 mod tests {
     use std::sync::mpsc;
 
+    use coterie_engine::engine::{Engine, EngineOptions};
+    use coterie_order::Position;
+
     use super::*;
-    use crate::engine::{Engine, EngineOptions};
-    use crate::order::Position;
 
     #[tokio::test(start_paused = true)]
     async fn a_locked_partition_is_indexed_later_without_further_writes() {

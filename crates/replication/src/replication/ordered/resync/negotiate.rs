@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use coterie_base::aside::aside;
+use coterie_cluster::transport::{CallId, Inbound, Link, Service};
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::Engine;
+use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 
 use super::replay::Replay;
 use super::wire::{self, Divergences, Question};
-use crate::aside::aside;
-use crate::engine::Engine;
-use crate::order::{Position, Term};
 use crate::replication::Replication;
 use crate::replication::outflow::Ended;
-use crate::transport::{CallId, Inbound, Link, Service};
-use crate::wal::LogOffset;
 
 /// Each round after the second passes a term that only one side has.
 const ROUNDS_MAX: usize = 6;

@@ -8,19 +8,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_disk::wal::{LogOffset, TailError};
+use coterie_engine::engine::Piece;
+use coterie_engine::engine::deferred::{Deferred, OnDamage};
+use coterie_engine::engine::history::{History, LoggedChange};
+use coterie_engine::engine::resync::Divergence;
+use coterie_order::Term;
 use coterie_protocol::PartitionId;
+use coterie_store::store::divergence::DIVERGED_BYTES_MAX;
+use coterie_store::store::effect::Effects;
 
 use super::wire::{Action, Divergences, put_step};
-use crate::engine::Piece;
-use crate::engine::deferred::{Deferred, OnDamage};
-use crate::engine::history::{History, LoggedChange};
-use crate::engine::resync::Divergence;
-use crate::order::Term;
 use crate::replication::Replication;
 use crate::replication::outflow::BATCH_BYTES;
-use crate::store::divergence::DIVERGED_BYTES_MAX;
-use crate::store::effect::Effects;
-use crate::wal::{LogOffset, TailError};
 
 /// A replay may read this much more than a full resynchronization would, since it starts at an earlier anchor.
 const EXCESS_BYTES: u64 = 32 << 20;

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
+use coterie_engine::engine::history::LoggedChange;
+use coterie_engine::engine::resync::Divergence;
+use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
+use coterie_store::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 
-use crate::engine::history::LoggedChange;
-use crate::engine::resync::Divergence;
-use crate::order::{Position, Term};
 use crate::replication::wire::{Malformed, Reader, put_bytes};
-use crate::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 
 /// First byte of a question. No `Ask` begins with it.
 pub const QUESTION: u8 = 0x62;

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_base::aside::aside;
+use coterie_disk::wal::LogOffset;
+use coterie_engine::engine::deferred::{Deferred, OnDamage};
+use coterie_engine::engine::{LONG_PIECE_BYTES, Piece, TakesLong};
+use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::time::Instant;
 
 use super::Sending;
-use crate::aside::aside;
-use crate::engine::deferred::{Deferred, OnDamage};
-use crate::engine::{LONG_PIECE_BYTES, Piece, TakesLong};
-use crate::order::{Position, Term};
 use crate::replication::ordered::wire::{self, About, Item};
 use crate::replication::outflow::Ended;
-use crate::wal::LogOffset;
 
 /// Bytes under way up to which another piece of a copy is sent: changes wait behind it.
 const PIECES_BYTES: usize = 512 * 1024;

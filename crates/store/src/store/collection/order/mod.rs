@@ -6,11 +6,11 @@
 #[cfg(test)]
 mod tests;
 
+use coterie_base::allocator::size_class;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::elements::Elements;
 use super::{Collection, Form, HashView};
-use crate::allocator::size_class;
 use crate::store::containers::{CountedTree, Keyed};
 use crate::store::prefetch::{Burst, ENTRY_LINES};
 use crate::store::table::Table;

@@ -28,8 +28,9 @@ use self::record::Shape;
 use self::records::Records;
 pub use self::saved::SavedElements;
 pub use self::whole::packed;
+use coterie_base::seams::Limit;
+
 use super::{Collection, Extent};
-use crate::seams::Limit;
 use crate::store::blocks::{self, BlockView};
 use crate::store::effect::Kind;
 
