@@ -3,9 +3,9 @@
 //! Times are per operation. Memory usage is printed first.
 
 use coterie_protocol::{Actor, Version};
-use coterie_store::store::containers::{Bound, Keyed, ScoreIndex, Scored, Sequence, SortedSet};
-use coterie_store::store::effect::StringEncoding;
-use coterie_store::store::{Entry, Hashed, Parts};
+use coterie_store::containers::{Bound, Keyed, ScoreIndex, Scored, Sequence, SortedSet};
+use coterie_store::effect::StringEncoding;
+use coterie_store::{Entry, Hashed, Parts};
 use divan::counter::ItemsCount;
 use divan::{Bencher, black_box};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -181,7 +181,7 @@ fn sorted_set_range_of_10(bencher: Bencher<'_, '_>) {
 #[divan::bench(sample_count = 3, sample_size = 1)]
 fn index_build(bencher: Bencher<'_, '_>) {
     struct Nobody;
-    impl coterie_store::store::containers::Members for Nobody {
+    impl coterie_store::containers::Members for Nobody {
         fn member(&self, _: u32) -> &[u8] {
             &[]
         }

@@ -15,7 +15,7 @@
 //! ```
 
 #[doc(inline)]
-pub use coterie_config::config::{
+pub use coterie_config::{
     Address, CertificateUser, ChannelDefault, ClientCertificates, Config, ConfigError,
     DebugCommand, Durability, EndpointType, EventClasses, Layout, Loaded, LogFormat, LogLevel,
     MaxmemoryPolicy, MemoryLimit, OnTimeout, OutputBufferLimit, OutputBufferLimits, Place, Quorum,

@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::mem::ManuallyDrop;
 
-use coterie_executor::executor::{Handler, table};
+use coterie_executor::{Handler, table};
 use coterie_protocol::{Actor, DatabaseId, OwnedRequest, Stamp};
-use coterie_store::store::effect::Stamped;
-use coterie_store::store::{AccessClock, Partition};
+use coterie_store::effect::Stamped;
+use coterie_store::{AccessClock, Partition};
 use crc::{CRC_64_REDIS, Crc};
 
 use crate::contents::contents;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::Included;
 
 use coterie_protocol::DatabaseId;
-use coterie_store::store::{Attribute, Entry, Kind, Partition, Score, Text};
+use coterie_store::{Attribute, Entry, Kind, Partition, Score, Text};
 
 /// A key's value, whatever its form in memory.
 #[derive(PartialEq, Debug)]

@@ -1,9 +1,9 @@
 //! Target for effects, as logs, checkpoints and peers bring them.
 
-use coterie_engine::engine::effects_of;
+use coterie_engine::effects_of;
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
-use coterie_store::store::effect::{Effect, Effects, Stamped};
-use coterie_store::store::{AccessClock, Entry, Half, Partition, insert_changes};
+use coterie_store::effect::{Effect, Effects, Stamped};
+use coterie_store::{AccessClock, Entry, Half, Partition, insert_changes};
 
 use crate::contents::{contents, entries, value};
 use crate::node::{Fixture, NOW_MS, PARTITION};
@@ -28,7 +28,7 @@ fn seeds() -> Vec<Vec<u8>> {
         fixture.records(
             fixture.node.engine.log().started_at(),
             |record| match record.kind {
-                coterie_engine::engine::EFFECTS => all.extend(record.payload),
+                coterie_engine::EFFECTS => all.extend(record.payload),
                 kind => all.extend(effects_of(kind, record.payload).unwrap_or_default().1),
             },
         );

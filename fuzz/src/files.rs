@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use coterie_disk::wal::checkpoint::Checkpoint;
 use coterie_disk::wal::{self, LogOffset};
-use coterie_engine::engine::{Engine, RecoveryError};
-use coterie_store::store::View;
+use coterie_engine::{Engine, RecoveryError};
+use coterie_store::View;
 
 use crate::contents::{Contents, contents};
 use crate::effects::may_pad_much;

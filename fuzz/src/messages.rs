@@ -1,15 +1,15 @@
 //! Target for the bodies of frames and datagrams: replication, forwarded requests, pub/sub, topology.
 
 use coterie_cluster::topology::{Change, JoinError, JoinRequest, Joined};
-use coterie_engine::engine::{Modes, StartBody};
+use coterie_engine::{Modes, StartBody};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::internal::client::{self, ClientCall, ClientTopology};
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::envelope::Envelope;
 use coterie_protocol::internal::pubsub::PubSubFrame;
 use coterie_protocol::internal::unit::Unit;
-use coterie_replication::replication::ordered::wire as ordered;
-use coterie_replication::replication::{SyncAnswer, SyncRequest, wire};
+use coterie_replication::ordered::wire as ordered;
+use coterie_replication::{SyncAnswer, SyncRequest, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::{Target, written};

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use coterie::config::Config;
 use coterie_base::clock::Clock;
-use coterie_commands::commands;
 use coterie_disk::wal::{self, LogOffset, Record};
-use coterie_engine::engine::{EFFECTS, Engine, EngineOptions, RecoveryError, Scope};
-use coterie_executor::executor::session::Session;
-use coterie_executor::executor::{Flags, execute_one, table};
-use coterie_executor::node::{Node, clients::Client};
+use coterie_engine::{EFFECTS, Engine, EngineOptions, RecoveryError, Scope};
+use coterie_executor::node::Node;
+use coterie_executor::node::clients::Client;
+use coterie_executor::session::Session;
+use coterie_executor::{Flags, execute_one, table};
 use coterie_protocol::{Actor, DatabaseId, OwnedRequest, PartitionId, Partitions, frame};
-use coterie_store::store::Carry;
-use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::Carry;
+use coterie_store::effect::{Effect, Effects};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::resp::requests_in;
@@ -71,9 +71,9 @@ impl Fixture {
             open(directory.path()).unwrap(),
             config,
             clock,
-            commands::known_commands(),
+            coterie_commands::known_commands(),
         );
-        commands::open_functions(&node).unwrap();
+        coterie_commands::open_functions(&node).unwrap();
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         Fixture {
             session: session(),

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use coterie::config::{Config, Loaded};
-use coterie_commands::commands::known_commands;
+use coterie_commands::known_commands;
 use coterie_config::acl::file::{self, Users};
 
 use crate::{Target, paragraphs, scratch};

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coterie_config::config::{Config, Durability, Quorum, Secret};
+use coterie_config::{Config, Durability, Quorum, Secret};
 
 use super::Node;
 use super::temporary::Temporary;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_executor::executor::reply::Replies;
-use coterie_executor::executor::session::{Consistency, Origin, Session};
-use coterie_executor::executor::{Pipeline, begin};
 use coterie_executor::node::Node;
+use coterie_executor::reply::Replies;
+use coterie_executor::session::{Consistency, Origin, Session};
+use coterie_executor::{Pipeline, begin};
 use coterie_protocol::api::{Batch, CallError, Commands, Level};
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 use tokio::sync::SetOnce;

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_harness::{DEADLINE, free_port};
 use coterie_protocol::api::Commands;
 use tokio::time::timeout;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_protocol::Frame;
 use coterie_protocol::api::Commands;
 use tempfile::TempDir;

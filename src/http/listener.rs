@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use coterie_config::config::Config;
-use coterie_config::config::descriptors::HTTP_CONNECTIONS_MAX;
-use coterie_config::config::doors::{self, Door};
+use coterie_config::Config;
+use coterie_config::descriptors::HTTP_CONNECTIONS_MAX;
+use coterie_config::doors::{self, Door};
 use coterie_config::tls::{Certificates, HANDSHAKE};
 use coterie_executor::node::Node;
 use hyper::Request;

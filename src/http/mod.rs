@@ -20,11 +20,11 @@ use axum::http::{HeaderValue, header};
 use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
-
 use coterie_base::lasting::lasting;
 use coterie_base::lock::Mutex;
 use coterie_executor::node::Node;
-use coterie_server::server::workers::Worker;
+use coterie_server::workers::Worker;
+
 use data_thread::DataThread;
 use listener::Tls;
 pub use listener::bind;

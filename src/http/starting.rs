@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::middleware::map_response;
 use axum::routing::get;
 use coterie_executor::node::Node;
-use coterie_server::server::workers::Worker;
+use coterie_server::workers::Worker;
 use tokio::sync::watch;
 
 use super::{HttpError, accept_all, confine, health};

@@ -6,11 +6,11 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, header};
 use coterie_config::acl::Account;
-use coterie_executor::executor::admission::permissions::{self, log_in};
-use coterie_executor::executor::session::Session;
-use coterie_executor::executor::{execute_one, table};
+use coterie_executor::admission::permissions::{self, log_in};
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
+use coterie_executor::session::Session;
+use coterie_executor::{execute_one, table};
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest};
 use coterie_server::api::console::Console;
 use coterie_server::api::credentials::{basic, is_own_host};
@@ -157,9 +157,10 @@ impl Visitor {
 
 #[cfg(test)]
 mod tests {
+    use coterie_commands::known_commands;
+    use coterie_config::Config;
+
     use super::*;
-    use coterie_commands::commands::known_commands;
-    use coterie_config::config::Config;
 
     #[test]
     fn protected_mode_refuses_other_machines_while_there_is_no_password() {

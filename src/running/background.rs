@@ -10,11 +10,10 @@ use coterie_base::aside::aside;
 use coterie_base::clock;
 use coterie_base::databases::Databases;
 use coterie_base::working_memory::Consumer;
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_disk::wal::{Hold, LogOffset};
-use coterie_engine::engine::ExpiryCycle;
-use coterie_engine::engine::history::history_start;
-use coterie_executor::executor::readiness::catching_up;
+use coterie_engine::ExpiryCycle;
+use coterie_engine::history::history_start;
 use coterie_executor::node::checkpoints::{is_checkpoint_due, make_checkpoint};
 use coterie_executor::node::clients::Client;
 use coterie_executor::node::cluster_view::ClusterView;
@@ -23,8 +22,9 @@ use coterie_executor::node::resources::Resources;
 use coterie_executor::node::route_checks::RouteSampler;
 use coterie_executor::node::slow_clients::SlowClients;
 use coterie_executor::node::{Node, last_backup, rates};
+use coterie_executor::readiness::catching_up;
 use coterie_protocol::NodeId;
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 
 use super::index_share::IndexShare;
 

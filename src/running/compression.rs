@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use coterie_base::aside::aside;
 use coterie_base::clock;
-use coterie_engine::engine::compression::Compressor;
+use coterie_engine::compression::Compressor;
 use coterie_executor::node::Node;
 use coterie_executor::node::key_count::count_cold;
 

@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 use coterie_cluster::topology::{self, Topology, region};
 use coterie_disk::wal::durable::{Readers, create, replace_with};
 use coterie_disk::wal::{Loss, SystemFiles};
-use coterie_engine::engine::Engine;
+use coterie_engine::Engine;
 
 use super::cluster::stored_topology;
 

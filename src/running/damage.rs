@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use coterie_cluster::topology::healing::Cause;
 use coterie_cluster::topology::{self, Topology};
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_disk::wal::{self, LogOffset, OpenError};
-use coterie_engine::engine::{RecoveryError, value_files};
+use coterie_engine::{RecoveryError, value_files};
 use coterie_executor::node::cluster_view::own_id;
 
 use super::cluster;
@@ -61,7 +61,8 @@ fn heals(config: &Config, topology: &Topology) -> bool {
 }
 
 fn is_damage(error: &RecoveryError, directory: &Path) -> bool {
-    use {CheckpointError as Checkpoint, OpenError as Log};
+    use CheckpointError as Checkpoint;
+    use OpenError as Log;
     match error {
         RecoveryError::Checkpoint(error) => matches!(
             error,

@@ -8,7 +8,7 @@ use coterie_base::allocator::defragment::{Counts, Cursor, Defragment, Defragment
 use coterie_base::allocator::{Controls, Statistics, controls};
 use coterie_base::aside::aside;
 use coterie_base::clock;
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 
@@ -145,8 +145,7 @@ impl Pass {
     fn new(node: &Arc<Node>) -> Self {
         let mut pass = Pass::default();
         #[cfg(feature = "search")]
-        pass.walks
-            .extend(coterie_indexes::indexes::to_defragment(node));
+        pass.walks.extend(coterie_indexes::to_defragment(node));
         for id in node.engine.store().ids() {
             pass.walks.push(Box::new(PartitionWalk(node.clone(), id)));
         }

@@ -1,6 +1,6 @@
 //! Decides how much of `maxmemory` is kept for the indexes, which shrink only some time after an eviction.
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_executor::node::Node;
 
 /// Number of updates for which the indexer is awaited. Long queries or a steady backlog could hold it up for ever.

@@ -15,28 +15,26 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::{Clock, Steady};
 use coterie_base::lasting::lasting;
-use coterie_commands::commands;
-use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_commands::config::unsaved::Unsaved;
 use coterie_commands::import::{FirstStart, NotStarted};
 use coterie_config::acl::DEFAULT_USER;
-use coterie_config::config::{Config, descriptors, redis_files};
 use coterie_config::tls::{CertificateError, Certificates};
+use coterie_config::{Config, descriptors, redis_files};
 use coterie_disk::wal;
-use coterie_engine::engine::tiering::{TierOptions, TierRefusal};
-use coterie_engine::engine::{
+use coterie_engine::tiering::{TierOptions, TierRefusal};
+use coterie_engine::{
     Engine, EngineOptions, EvictionPolicy, OldCopyEnds, RecoveryError, RecoverySummary,
 };
-use coterie_executor::executor::{blocking, upgrade};
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
 use coterie_executor::node::configured::Configured;
-use coterie_executor::node::metadata_history;
-use coterie_executor::node::{Node, Phase, tiering, uses_counted};
+use coterie_executor::node::{Node, Phase, metadata_history, tiering, uses_counted};
+use coterie_executor::{blocking, upgrade};
 use coterie_feeds::redis_replication::inbound::plan::check_followed;
 use coterie_feeds::redis_replication::{self, outbound};
 use coterie_feeds::regions::control;
 use coterie_feeds::regions::link::note_restored;
 use coterie_server::api::ApiPort;
-use coterie_server::server::{Server, StartError};
+use coterie_server::{Server, StartError};
 use tokio::task::JoinSet;
 
 use crate::http::{self, Http, HttpError};
@@ -108,9 +106,9 @@ impl Prepared {
         unsaved: &Unsaved,
         values: Option<Arc<dyn ValueStore>>,
     ) -> Result<Prepared, NodeError> {
-        coterie_commands::commands::module_values::register_types();
+        coterie_commands::module_values::register_types();
         coterie_base::version::set_commit(coterie_commit::COMMIT);
-        let known = commands::known_commands();
+        let known = coterie_commands::known_commands();
         let (mut config, certificates) = checked_settings(&configured, unsaved)?;
         let is_tier_configured = configured.config.disk_tier;
         if descriptors::may_raise(&config) {
@@ -149,18 +147,18 @@ impl Prepared {
         node.acl.replace(configured.users.clone());
         node.agreed.note_own(&node.acl, configured.config.into());
         unsaved.restore(&node);
-        commands::open_functions(&node)
+        coterie_commands::open_functions(&node)
             .or_else(|error| damage::heal_functions(error, &node.config.load()))?;
         #[cfg(feature = "search")]
-        coterie_indexes::indexes::attach(&node);
+        coterie_indexes::attach(&node);
         cluster::choose_first_version(&node)?;
         // A stored plan overwrites this setting.
         let replicaof = node.config.load().replicaof.clone();
-        commands::agreement::load_values(&node)?;
+        coterie_commands::agreement::load_values(&node)?;
         if !unsaved.is_handed_over {
             control::users::load(&node)?;
         }
-        commands::config::edits::report_alone(&node);
+        coterie_commands::config::edits::report_alone(&node);
         // Otherwise the next start would have to spill the same values again.
         let has_spilled = node.engine.tiering().statistics().spilled_values > 0;
         node.checkpoint_scheduled.store(has_spilled, Relaxed);
@@ -245,31 +243,28 @@ impl Prepared {
         running.keep("sample", background::sample);
         if coterie_base::seams::has_threads() {
             running.keep("save-points", outbound::save::keep_saving);
-            running.keep("reload-users", commands::reload_users);
+            running.keep("reload-users", coterie_commands::reload_users);
             running.keep("sample-resources", background::sample_resources);
             running.keep("compress-values", compression::compress_values);
             running.keep("defragment", defragmentation::defragment);
         }
         #[cfg(feature = "search")]
-        running.keep("index", coterie_indexes::indexes::keep_indexing);
+        running.keep("index", coterie_indexes::keep_indexing);
         #[cfg(feature = "search")]
-        running.keep("save-indexes", coterie_indexes::indexes::keep_saving);
+        running.keep("save-indexes", coterie_indexes::keep_saving);
         #[cfg(feature = "search")]
-        running.keep(
-            "index-expiry",
-            coterie_indexes::indexes::temporary::drop_idle,
-        );
+        running.keep("index-expiry", coterie_indexes::temporary::drop_idle);
         running.keep("serve-waiting", blocking::serve_always);
         running.keep("region-poll", control::upkeep::poll);
         running.keep("region-resume", control::upkeep::resume);
         running.keep("region-confirm", control::wait::confirm);
-        running.keep("announce-masters", commands::announce_masters);
+        running.keep("announce-masters", coterie_commands::announce_masters);
         running.keep("follow", |node| {
-            redis_replication::inbound::follow(node, commands::check_library)
+            redis_replication::inbound::follow(node, coterie_commands::check_library)
         });
         running.keep("region-link", coterie_feeds::regions::link::run);
         running.keep("finalize-upgrade", upgrade::finalize_when_ready);
-        running.keep("give-notice", commands::give_notice_of_drains);
+        running.keep("give-notice", coterie_commands::give_notice_of_drains);
         Ok(running)
     }
 }
@@ -321,7 +316,7 @@ impl Running {
             .await
             .map(|phase| *phase);
         tracing::info!("stopping");
-        commands::give_notice_of_stop(&self.node).await;
+        coterie_commands::give_notice_of_stop(&self.node).await;
         self.api.drain().await;
         if let Some(cluster) = &self.cluster {
             cluster.prepare_stop().await;
@@ -374,12 +369,12 @@ fn open_ports(
 
 /// Checks the commands that the settings name, and loads their users. Blocks on the disk.
 fn configured(config: Config) -> Result<Configured, NodeError> {
-    let known = commands::known_commands();
+    let known = coterie_commands::known_commands();
     let mut turned_off = config.rename_command.iter();
     if let Some(name) = turned_off.find(|name| known.find(name.as_bytes()).is_none()) {
         return Err(NodeError::Command(name.clone()));
     }
-    let users = commands::configured_users(&config).map_err(NodeError::Users)?;
+    let users = coterie_commands::configured_users(&config).map_err(NodeError::Users)?;
     Ok(Configured { config, users })
 }
 
@@ -390,7 +385,7 @@ fn checked_settings(
     unsaved: &Unsaved,
 ) -> Result<(Config, Option<Arc<Certificates>>), NodeError> {
     let mut config = unsaved.settings_over(&configured.config);
-    coterie_engine::engine::tiering::remembered::restore(&mut config);
+    coterie_engine::tiering::remembered::restore(&mut config);
     let certificates = config.uses_tls().then(|| Certificates::open(&config));
     let certificates = certificates.transpose()?.map(Arc::new);
     TierOptions::of(&config).settings.check().map_err(refused)?;
@@ -500,7 +495,7 @@ fn warnings(Configured { config, users }: &Configured) -> Vec<String> {
         found.push("requirepass is ignored because requirepass-file is set".to_owned());
     } else if let Some(user) = users.get(DEFAULT_USER)
         && !config.requirepass.is_empty()
-        && !commands::config::sources::has_password(user, &config.requirepass)
+        && !coterie_commands::config::sources::has_password(user, &config.requirepass)
     {
         found.push(
             "requirepass is ignored because aclfile or the setting 'user' gives the default user other passwords".to_owned(),

@@ -6,14 +6,13 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 
 use coterie_cluster::topology;
-use coterie_commands::commands::config::unsaved::Unsaved;
+use coterie_commands::config::unsaved::Unsaved;
 use coterie_commands::import::FirstStart;
-use coterie_config::config::doors::{self, Door};
-use coterie_config::config::logging::{self, LoggingError};
-use coterie_config::config::{Config, ConfigError};
-use coterie_config::service;
-use coterie_engine::engine::tiering::TierRefusal;
-use coterie_engine::engine::{RecoveryError, check_databases, check_stored};
+use coterie_config::doors::{self, Door};
+use coterie_config::logging::{self, LoggingError};
+use coterie_config::{Config, ConfigError, service};
+use coterie_engine::tiering::TierRefusal;
+use coterie_engine::{RecoveryError, check_databases, check_stored};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, internal_port};
 use coterie_executor::node::configured::Configured;
@@ -85,7 +84,7 @@ pub(super) fn check_start(files: &Configured) -> Result<(), Obstacle> {
     check_directory(&config.dir)
         .map_err(|error| Obstacle::Unwritable(config.dir.clone(), error))?;
     FirstStart::source(&config).map_err(NodeError::from)?;
-    coterie_commands::commands::module_values::register_types();
+    coterie_commands::module_values::register_types();
     let stored = match check_stored(&engine_options(&config)?) {
         Err(error) if damage::may_heal(&error, &config) => Default::default(),
         checked => checked?,
@@ -96,7 +95,7 @@ pub(super) fn check_start(files: &Configured) -> Result<(), Obstacle> {
     {
         return Err(Obstacle::Database(database, config.databases));
     }
-    coterie_commands::commands::agreement::check_values(&config.dir).map_err(NodeError::from)?;
+    coterie_commands::agreement::check_values(&config.dir).map_err(NodeError::from)?;
     let directory = topology::directory(&config.dir);
     if topology::TopologyHandle::exists(&directory)
         && cluster::stored_topology(&directory).is_ok_and(|it| cluster::is_occupied(&config, &it))

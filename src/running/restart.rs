@@ -3,9 +3,8 @@
 use std::convert::Infallible;
 use std::io;
 
-use coterie_commands::commands::config::unsaved::Unsaved;
-use coterie_config::config::Config;
-use coterie_config::service;
+use coterie_commands::config::unsaved::Unsaved;
+use coterie_config::{Config, service};
 use coterie_executor::node::Node;
 
 use super::{NodeError, Prepared, configured, preflight};

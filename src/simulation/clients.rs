@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
 use coterie_base::seams::random_range;
-use coterie_executor::executor::batch::Batch;
-use coterie_executor::executor::reply::Reply;
-use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::{Pipeline, attempt, execute, execute_one};
+use coterie_executor::batch::Batch;
 use coterie_executor::node::Node;
-use coterie_lua::lua::digest_of;
+use coterie_executor::reply::Reply;
+use coterie_executor::session::{Origin, Session};
+use coterie_executor::{Pipeline, attempt, execute, execute_one};
+use coterie_lua::digest_of;
 use coterie_protocol::{Frame, OwnedRequest, RespVersion};
 
 use super::judge::{Call, Outcome, Value};

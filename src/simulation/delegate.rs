@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::{BoxFuture, Fetch, Participant, Report, Reporter, Topology};
 use coterie_protocol::{Actor, Epoch};
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 use tokio::sync::{mpsc, watch};
 
 use crate::running::cluster::plane::Plane;

@@ -4,7 +4,7 @@
 use coterie_disk::wal::LogOffset;
 use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::PartitionId;
-use coterie_replication::replication::{Quorum, Replication};
+use coterie_replication::{Quorum, Replication};
 
 #[derive(Clone, Copy, Default)]
 struct Replica {

@@ -5,7 +5,7 @@ use coterie_cluster::topology::{Placement, Topology};
 use coterie_disk::wal::LogOffset;
 use coterie_order::{Position, Term};
 use coterie_protocol::{NodeId, PartitionId};
-use coterie_replication::replication::{Quorum, Replication};
+use coterie_replication::{Quorum, Replication};
 
 struct Replica {
     node: NodeId,

@@ -8,20 +8,19 @@ use bytes::Bytes;
 use coterie_base::clock::Clock;
 use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Options, Service, Transport};
-use coterie_commands::commands;
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_disk::wal::simulated::Disk;
-use coterie_engine::engine::{Engine, ExpiryCycle};
-use coterie_executor::executor::blocking::serve_always;
-use coterie_executor::executor::distributed::resolve_abandoned;
+use coterie_engine::{Engine, ExpiryCycle};
+use coterie_executor::blocking::serve_always;
+use coterie_executor::distributed::resolve_abandoned;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::cluster_view::made_up::{self, MadeUp};
 use coterie_feeds::{changes, regions};
 use coterie_protocol::NodeId;
-use coterie_replication::replication::ordered::wire::LEASE;
-use coterie_replication::replication::{Replication, Task};
-use coterie_server::server::forwarded::Executors;
+use coterie_replication::ordered::wire::LEASE;
+use coterie_replication::{Replication, Task};
+use coterie_server::forwarded::Executors;
 use tokio::runtime::{Builder, Runtime};
 
 use super::Ms;
@@ -57,7 +56,7 @@ impl Process {
             engine,
             config.clone(),
             clock.clone(),
-            commands::known_commands(),
+            coterie_commands::known_commands(),
         );
         let (engine, topology) = (node.engine.clone(), view.topology.clone());
         let transport = transport(&node, view, plug);

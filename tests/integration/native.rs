@@ -7,7 +7,7 @@ use coterie_client::{
     Batch, CallError, Client, Commands, Database, Error, Frame, Level, Options, Repeat, first_key,
     repeat,
 };
-use coterie_executor::executor::{CommandSpec, Flags, Handler, Keys, table};
+use coterie_executor::{CommandSpec, Flags, Handler, Keys, table};
 use coterie_harness::{
     Cluster, DEADLINE, Detection, Dialler, Fault, Link, NativeProxy, Reply, Setup,
 };
@@ -570,7 +570,7 @@ fn compare(spec: &CommandSpec, request: Request<'_>) -> Result<(), String> {
 fn commands_are_those_of_the_server() {
     let mut wrong = Vec::new();
     let not_for_it = Flags::INTERNAL | Flags::ABOUT_CONNECTION;
-    coterie_commands::commands::table::register();
+    coterie_commands::table::register();
     let all = table::all().iter().map(|command| command.spec);
     for spec in all.filter(|spec| !spec.flags.intersects(not_for_it)) {
         if !spec.subcommands.is_empty() && matches!(spec.handler, Handler::Container) {

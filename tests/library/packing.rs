@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 
 use coterie_base::seams::unit_tests::quick_or_full;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
-use coterie_store::store::effect::Effect;
-use coterie_store::store::{
-    AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes,
-};
+use coterie_store::effect::Effect;
+use coterie_store::{AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes};
 use proptest::prelude::*;
 
 const DATABASE: DatabaseId = DatabaseId(0);

@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 
 use coterie_base::system::calls;
 
-use crate::config::{Config, ConfigError, Loaded, Supervisor};
+use crate::{Config, ConfigError, Loaded, Supervisor};
 
 /// Environment variable that marks a process started by [`detach`]. Its standard input is a socket: it reads the
 /// parent's input from there, and reports to it whether the start succeeded.

@@ -2,13 +2,74 @@
 //!
 //! It must not know of sockets of clients, or of any command but through its `CommandSpec`.
 //!
+//! Executes requests, whichever front end they come from. `docs/internals/requests.md` explains the stages.
+//!
+//! One loop ([`pipeline`]) makes an [attempt] at each request, until one has to wait. [`execute`] repeats that after each
+//! wait ([`retry`]), and then waits for the [`commit`]. Front ends that stream requests call the loop and wait themselves, so
+//! that they can go on reading and sending in between.
+//!
+//! An attempt never waits, and has these stages:
+//!
+//! 1. [`admission`] checks the client, its permissions and the node's resources.
+//! 2. [`routing`] chooses the node. If that is another one, [`forward`] sends the request there. A request
+//!    with keys of several leaders becomes a [`distributed`] transaction.
+//! 3. [`offload`] moves a long command to another thread.
+//! 4. [`local`] locks the keys, loads [`cold`] values, calls the command's handler and appends the changes to the
+//!    write-ahead log.
+//! 5. [`statistics`] counts the command.
+//!
 //! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-pub mod executor;
+pub mod admission;
+pub mod attempt;
+pub mod batch;
+pub mod blocking;
+pub mod call;
+pub mod catalog;
+pub mod cold;
+pub mod commit;
+pub mod consensus;
+pub mod delay;
+pub mod digest;
+pub mod distributed;
+pub mod entry;
+pub(crate) mod error;
+mod flush;
+pub mod forward;
+pub mod interruption;
+pub mod local;
 pub mod node;
+pub mod offload;
+pub mod pipeline;
+pub mod prefetch;
+pub mod readiness;
+pub mod refusals;
+pub mod reply;
+pub mod reply_limit;
+pub mod retry;
+pub mod routing;
+pub mod session;
+pub mod spec;
+pub mod statistics;
+pub mod table;
+pub mod turns;
+pub mod upgrade;
+pub mod working_memory;
+
+pub use entry::{Pipeline, begin, execute, execute_one};
+
+// What handlers of commands work with.
+pub use blocking::{Patience, Wait};
+pub use call::{Call, Control, Deferred};
+pub use commit::walked::Walked;
+pub use error::{CommandError, CommandResult};
+pub use offload::Haste;
+pub use spec::{
+    Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
+};
 
 #[cfg(test)]
 coterie_base::unit_tests!();

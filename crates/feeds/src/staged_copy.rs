@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::aside::aside;
 use coterie_disk::wal::{SystemFiles, durable};
-use coterie_engine::engine::Engine;
+use coterie_engine::Engine;
 use coterie_executor::node::Node;
 use serde::{Deserialize, Serialize};
 

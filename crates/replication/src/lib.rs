@@ -2,12 +2,541 @@
 //!
 //! It ships effects, and must not know of commands or clients.
 //!
+//! The quorum path: how writes reach replicas, and how reads know that they are not behind.
+//!
+//! | module | its one job |
+//! | --- | --- |
+//! | `peer`, `peers` | other nodes, and how far each has followed this node's log |
+//! | `barrier` | what replies wait for |
+//! | `waiters` | who waits for it, and how they are woken |
+//! | `copies` | how many replicas have the log, for `WAIT` |
+//! | `routes` | where each partition's requests go |
+//! | `epochs` | which epochs still have requests under way |
+//! | `staleness` | whether this node has fallen behind the topology |
+//! | `hearing`, `silence` | which peers are heard |
+//! | `grace` | how much longer they may take with a large value or a long command |
+//! | `outflow`, `intake` | the two ends of a log stream |
+//! | `tasks` | lists the long-lived tasks |
+//! | `aside` | moves long work off the thread of the links |
+//! | `compression` | compresses copies of data |
+//! | `repair` | replaces damaged values with those of other replicas |
+//! | `consumers` | delays the end of a drain for consumers of the change feed |
+//! | `hot_keys` | keeps the leader's hot values in memory on its followers |
+//! | `used_keys` | tells leaders which keys were read at this follower |
+//! | `thrift` | which peers can be sent the log in larger batches |
+//! | `operations` | identities of requests that are executed exactly once |
+//! | `ordered` | partitions with a leader |
+//! | `merging` | databases whose replicas merge instead |
+//! | `wire` | bodies of frames |
+//!
 //! This crate is internal, and may change in any version.
 
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-pub mod replication;
+mod aside;
+pub mod barrier;
+mod compression;
+pub mod consumers;
+mod copies;
+mod epochs;
+mod following;
+pub mod grace;
+mod hearing;
+mod hot_keys;
+mod intake;
+mod layout;
+mod merging;
+mod neighbors;
+mod operations;
+pub mod ordered;
+mod outflow;
+mod peer;
+pub mod peers;
+mod repair;
+pub mod routes;
+mod silence;
+mod staleness;
+mod tasks;
+mod thrift;
+mod used_keys;
+mod vouch;
+mod waiters;
+pub mod wire;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use coterie_base::lock::{Mutex, place};
+use coterie_base::seams::watch;
+use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
+use tokio::sync::Notify;
+
+pub use barrier::{Barrier, Condition, Local, Quorum, Terms};
+pub use epochs::{EpochGuard, Epochs};
+pub use merging::ReadKey;
+pub use vouch::Vouched;
+// For the fuzz targets.
+pub use merging::{SyncAnswer, SyncRequest};
+pub use operations::InBatch;
+pub use operations::{Operation, Operations};
+use ordered::Ordered;
+pub use peers::{Peer, Peers};
+pub use routes::{Route, Routes};
+pub use tasks::Task;
+pub use waiters::{TimedOut, Waiters};
+
+use coterie_base::clock::Clock;
+use coterie_base::lasting::lasting;
+use coterie_cluster::topology::{Policy, Topology};
+use coterie_cluster::transport::{CallId, Inbound, Service, Transport};
+use coterie_config::Config;
+use coterie_disk::wal::Durability;
+use coterie_engine::Engine;
+use coterie_store::Half;
+
+use intake::Message;
+use merging::Merging;
+
+/// What the quorum path of a node consists of.
+pub struct Replication {
+    /// State and log.
+    pub engine: Arc<Engine>,
+    /// Other nodes.
+    pub peers: Arc<Peers>,
+    /// Who waits for replicas.
+    pub waiters: Waiters,
+    /// Requests under way.
+    pub epochs: Arc<Epochs>,
+    /// Connections to other nodes.
+    pub transport: Arc<Transport>,
+    /// Requests that must be executed exactly once.
+    pub operations: Operations,
+    clock: Clock,
+    /// By how much the clocks of nodes may differ, in milliseconds.
+    max_drift_ms: AtomicU64,
+    in_force: ArcSwap<InForce>,
+    epoch: watch::Sender<Epoch>,
+    missing: Mutex<Option<staleness::Missing>>,
+    /// 0 before the topology gave one out.
+    actor: AtomicU16,
+    clustered: AtomicBool,
+    merging: Merging,
+    window: outflow::Window,
+    transfers: repair::Transfers,
+    /// Lets one repair run at a time, since a peer sends this node one key at a time.
+    repair_turn: tokio::sync::Semaphore,
+    consumers: consumers::Consumers,
+    /// Told when clients have read at this node what it does not lead.
+    used_keys: used_keys::Pending,
+    /// Limit of what a comparison exchanges; 0 for none.
+    pub sync_bytes_per_second: AtomicU64,
+    /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
+    pub round_interval_ms: AtomicU64,
+    /// Keys that anti-entropy found different since the start.
+    pub repaired_keys: AtomicU64,
+    streams: Mutex<Vec<NodeId>, { place::TURN }>,
+    /// Told when a peer knows more of this node's log than there is: its end was lost, and with it the right to give
+    /// out versions under the same actor.
+    pub log_lost: Notify,
+    /// Of databases whose policy says nothing of it; a [`Durability`].
+    durability: AtomicU8,
+    /// Whether any policy does.
+    has_durabilities: AtomicBool,
+    /// See [`Replication::watch_all`].
+    watches_all: AtomicBool,
+    /// Leaders, and how changes that have one order reach replicas.
+    pub ordered: Ordered,
+}
+
+/// Where requests go, and a guard that keeps that epoch from being over as long as new ones may be routed by it.
+struct InForce {
+    routes: Arc<Routes>,
+    guard: Arc<EpochGuard>,
+}
+
+impl InForce {
+    fn new(routes: Routes, epochs: &Arc<Epochs>) -> Self {
+        InForce {
+            guard: Arc::new(epochs.enter(routes.epoch)),
+            routes: Arc::new(routes),
+        }
+    }
+}
+
+/// Has the partitions that are on their way to this node begin with nothing.
+fn join_partitions(engine: &Engine, topology: &Topology, own: NodeId) {
+    for (index, placement) in topology.placements.iter().enumerate() {
+        if let Some(since) = placement.joins_since(own) {
+            engine.join(PartitionId(index as u16), since);
+        }
+    }
+}
+
+impl Replication {
+    /// The quorum path of a node, under the topology it knows. `is_back` tells whether it was a member before this start. Blocks
+    /// like [`Replication::set_topology`].
+    pub fn new(
+        own: NodeId,
+        engine: Arc<Engine>,
+        transport: Arc<Transport>,
+        topology: Arc<Topology>,
+        clock: Clock,
+        is_back: bool,
+    ) -> Arc<Replication> {
+        let peers = Arc::new(Peers::new(own));
+        let epoch = topology.epoch;
+        let partitions = topology.placements.len();
+        let routes = Routes::new(topology.clone(), &peers, None)
+            .unwrap_or_else(|| unreachable!("a topology of fewer nodes than a set has bits"));
+        let epochs = Arc::default();
+        let ordered = Ordered::new(partitions, engine.log().directory());
+        let replication = Replication {
+            waiters: Waiters::new(
+                engine.log().clone(),
+                peers.clone(),
+                transport.activity().clone(),
+            ),
+            engine,
+            peers,
+            in_force: ArcSwap::from_pointee(InForce::new(routes, &epochs)),
+            epochs,
+            transport,
+            operations: Operations::new(clock.now_ms()),
+            clock,
+            max_drift_ms: AtomicU64::new(0),
+            epoch: watch::Sender::new(epoch),
+            missing: Mutex::default(),
+            actor: AtomicU16::new(0),
+            clustered: AtomicBool::new(false),
+            merging: Merging::new(partitions),
+            window: outflow::Window::default(),
+            transfers: repair::Transfers::default(),
+            repair_turn: tokio::sync::Semaphore::new(1),
+            consumers: consumers::Consumers::default(),
+            used_keys: used_keys::Pending::default(),
+            sync_bytes_per_second: AtomicU64::new(0),
+            round_interval_ms: AtomicU64::new(10_000),
+            repaired_keys: AtomicU64::new(0),
+            streams: Mutex::default(),
+            log_lost: Notify::new(),
+            durability: AtomicU8::new(Durability::default() as u8),
+            has_durabilities: AtomicBool::new(false),
+            watches_all: AtomicBool::new(false),
+            ordered,
+        };
+        replication.take_part(&topology, is_back);
+        replication.lead(&replication.routes());
+        join_partitions(&replication.engine, &topology, own);
+        let replication = Arc::new(replication);
+        (replication.engine).set_precopier(Arc::downgrade(&replication) as _);
+        replication
+    }
+
+    /// Has what this node gives out from now on be later than in its lives before: `life_ms` is a time that is later than all
+    /// its clock has shown then. Before the first request.
+    pub fn begin_life(&self, life_ms: u64) {
+        self.operations.begin_life(life_ms);
+        // A node without others keeps to its clock: nobody else can have forgotten what was deleted.
+        if self.is_clustered() && life_ms > self.clock.now_ms() {
+            // Others may have forgotten what was deleted until then (see `sync::horizon`).
+            let store = self.engine.store();
+            for partition in store.ids() {
+                let mut partition = store.lock(partition);
+                // Where changes have one order, the leader decides about time (R14).
+                if !partition.merged().is_empty() {
+                    partition.show(Half::Merging);
+                    partition.clock().observe(Version::new(life_ms, 0));
+                }
+            }
+        }
+    }
+
+    /// Executes for a cluster of several nodes from now on, if it is one.
+    fn take_part(&self, topology: &Topology, is_back: bool) {
+        let Some(member) = topology.members.get(&self.peers.own().id) else {
+            return;
+        };
+        let is_renewed = self.is_clustered() && self.actor() != Some(member.actor);
+        if is_renewed {
+            // Followers acknowledge the new actor's stream without following the terms of the old one (R5). So those end
+            // before that stream can open, and the store's actor keeps further ones from beginning.
+            self.engine.store().set_actor(member.actor);
+            self.give_up_all();
+        }
+        self.actor.store(member.actor.0, Ordering::Release);
+        if is_back && topology.members.len() == 1 {
+            self.engine.go_alone();
+        }
+        if is_renewed || topology.members.len() > 1 && !self.is_clustered() {
+            self.engine.store().set_actor(member.actor);
+            self.engine.set_ordered(is_back);
+            // Without these records, all copies count as short.
+            self.engine.log().request_sync();
+            self.clustered.store(true, Ordering::Release);
+            tracing::info!(actor = %member.actor, "this node is now part of a multi-node cluster");
+        }
+    }
+
+    /// Has the engine know which partitions this node is the first replica of: that decides where replicas merge.
+    fn lead(&self, routes: &Routes) {
+        for (partition, route) in routes.partitions() {
+            let leads = route.first().is_none_or(|first| first.index == 0);
+            self.engine.set_leading(partition, leads);
+        }
+    }
+
+    /// Takes over settings that can be changed while it runs.
+    pub fn configure(&self, config: &Config) {
+        self.sync_bytes_per_second
+            .store(config.sync_rate, Ordering::Relaxed);
+        (self.max_drift_ms).store(config.max_drift_ms.into(), Ordering::Relaxed);
+        let interval_ms = u64::from(config.anti_entropy_interval) * 1000;
+        self.round_interval_ms.store(interval_ms, Ordering::Relaxed);
+        let durability = coterie_config::log_durability(config.durability);
+        self.durability.store(durability as u8, Ordering::Release);
+        self.adjust_log();
+        let failure_timeout = Duration::from_millis(config.failure_timeout_ms.into());
+        let tolerance = failure_timeout.saturating_sub(peer::LOST_AFTER);
+        self.transport.set_tolerance(tolerance);
+        self.engine.log().set_tolerance(tolerance);
+        self.transport
+            .set_round_trip_ms(config.cluster_round_trip_ms);
+        self.ordered.configured();
+        self.engine.track_written_keys(self.may_commit_late());
+    }
+
+    /// Has the log sync as often as all databases together need it.
+    fn adjust_log(&self) {
+        let routes = self.routes();
+        let mut own = routes.durabilities().peekable();
+        let has_any = own.peek().is_some();
+        self.has_durabilities.store(has_any, Ordering::Release);
+        let wanted = Durability::of_all(own.chain([self.durability()]));
+        if self.engine.log().durability() != wanted {
+            self.engine.log().set_durability(wanted);
+        }
+    }
+
+    /// The durability of databases whose policy says nothing of it.
+    fn durability(&self) -> Durability {
+        Durability::from_u8(self.durability.load(Ordering::Acquire))
+    }
+
+    /// How safe a write is when it is acknowledged.
+    pub fn durability_of(&self, policy: &Policy) -> Durability {
+        policy.durability.unwrap_or_else(|| self.durability())
+    }
+
+    /// Whether writes of a database are acknowledged only when they are on the disk.
+    #[inline]
+    pub fn is_synced(&self, database: DatabaseId) -> bool {
+        let durability = if self.has_durabilities.load(Ordering::Acquire) {
+            self.durability_of(&self.in_force.load().routes.policy(database))
+        } else {
+            self.durability()
+        };
+        durability == Durability::Always
+    }
+
+    /// Whether those of any database are.
+    pub fn has_synced(&self) -> bool {
+        let routes = self.routes();
+        let mut all = routes.durabilities().chain([self.durability()]);
+        all.any(|one| one == Durability::Always)
+    }
+
+    /// Where requests go now.
+    pub fn routes(&self) -> Arc<Routes> {
+        self.in_force.load().routes.clone()
+    }
+
+    /// Where requests go now, and a guard that keeps that epoch from being over.
+    pub fn enter(&self) -> (Arc<Routes>, Arc<EpochGuard>) {
+        let in_force = self.in_force.load();
+        (in_force.routes.clone(), in_force.guard.clone())
+    }
+
+    /// Whether there is any other node. If not, requests are executed without this module.
+    #[inline]
+    pub fn is_clustered(&self) -> bool {
+        self.clustered.load(Ordering::Acquire)
+    }
+
+    /// Waits until there is another node.
+    pub async fn joined(&self) {
+        let mut changed = self.epoch.subscribe();
+        // The sender lives as long as `self`.
+        while !self.is_clustered() && changed.changed().await.is_ok() {}
+    }
+
+    /// The tie-break of this node's versions, once it has one.
+    pub fn actor(&self) -> Option<Actor> {
+        match self.actor.load(Ordering::Acquire) {
+            0 => None,
+            actor => Some(Actor(actor)),
+        }
+    }
+
+    /// Puts a new topology in force.
+    ///
+    /// Before the first request is routed to another node, each partition is prepared for that, so it blocks; call it where
+    /// that is allowed.
+    pub fn set_topology(self: &Arc<Self>, topology: Arc<Topology>) {
+        let own = self.peers.own().id;
+        self.take_part(&topology, false);
+        let before = self.routes();
+        if topology.epoch < before.epoch {
+            return;
+        }
+        let Some(routes) = Routes::new(topology.clone(), &self.peers, Some(&before)) else {
+            tracing::error!(
+                "too many nodes have joined and left since this node started: restart it"
+            );
+            return;
+        };
+        if let Some(version) = topology.version() {
+            self.transport.set_cluster_version(Some(version));
+        }
+        let epoch = routes.epoch;
+        self.lead(&routes);
+        self.give_up_moved(&before, &routes);
+        // Nothing of that epoch is taken in before.
+        join_partitions(&self.engine, &topology, own);
+        let in_force = InForce::new(routes, &self.epochs);
+        self.in_force.store(Arc::new(in_force));
+        self.teach(&before);
+        self.adjust_log();
+        self.epoch.send_modify(|reached| *reached = epoch);
+        self.transport.activity().note_work();
+        self.ordered.look();
+        let others = topology
+            .members
+            .iter()
+            .filter(|(id, _)| **id != own)
+            .map(|(id, member)| (*id, member.internal));
+        self.transport.set_peers(others);
+        if topology.members.len() == 1 {
+            self.clock.go_alone();
+        }
+        for id in topology.members.keys().filter(|id| **id != own) {
+            self.start_stream(*id);
+        }
+        self.choose_watched();
+    }
+
+    fn start_stream(self: &Arc<Self>, id: NodeId) {
+        let mut streams = self.streams.lock();
+        if streams.contains(&id) {
+            return;
+        }
+        if let Some(peer) = self.peers.get_or_add(id) {
+            streams.push(id);
+            peer.set_link(self.transport.link(id));
+            let (replication, to) = (self.clone(), peer.clone());
+            self.transport.spawn(lasting("log-stream", move || {
+                ordered::send_log(replication.clone(), to.clone())
+            }));
+            let replication = self.clone();
+            self.transport.spawn(lasting("merging-stream", move || {
+                merging::send_log(replication.clone(), peer.clone())
+            }));
+        }
+    }
+
+    /// Whether requests are routed by a topology of this epoch or a later one.
+    #[inline]
+    pub fn has_reached(&self, epoch: Epoch) -> bool {
+        self.in_force.load().routes.epoch >= epoch
+    }
+
+    /// Waits until this node has a topology of this epoch or a later one.
+    pub async fn reached(&self, epoch: Epoch) {
+        let mut reached = self.epoch.subscribe();
+        // The sender lives as long as `self`.
+        let _ = reached.wait_for(|reached| *reached >= epoch).await;
+    }
+
+    /// A link to a peer came up or broke.
+    pub fn link_changed(&self, id: NodeId, up: bool) {
+        let Some(peer) = self.peers.find(id) else {
+            return;
+        };
+        peer.set_link(self.transport.link(id));
+        if up {
+            peer.lease.forget();
+            peer.set_back_at(self.engine.log().appended());
+        } else {
+            self.doubt(&peer);
+            self.give_up_read_index(&peer);
+        }
+        peer.notify();
+        // When it is up again, too: what the peer did meanwhile is not here yet.
+        tracing::trace!(peer = %id, up, "link changed");
+        self.set_behind_with(&peer);
+        self.transport.activity().note_work();
+        // Who counts as live has changed.
+        self.peers.look();
+        self.waiters.marks_moved();
+        self.ordered.look();
+    }
+
+    /// A frame from a node that connected to this one.
+    pub fn received(
+        self: &Arc<Self>,
+        from: &Arc<Inbound>,
+        service: Service,
+        call: Option<CallId>,
+        body: Bytes,
+    ) {
+        let message = Message {
+            _reserved: self.reserve_received(body.len()),
+            from: from.clone(),
+            service,
+            call,
+            body,
+        };
+        match (service, call) {
+            (Service::Order, Some(call)) => match &message.body[..] {
+                [repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
+                [hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
+                [used_keys::USED_KEYS, ..] => self.take_uses(from, call, message.body.slice(1..)),
+                [ordered::precopy::SLICE, ..] => {
+                    self.take_slice(from, call, message.body.slice(1..))
+                }
+                body => self.received_order(from, call, body),
+            },
+            (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),
+            (Service::Changes, _) => self
+                .ordered
+                .followers
+                .pass::<ordered::Follower>(self, message),
+            _ => self.received_for_merging(message),
+        }
+    }
+
+    /// A frame from a node this one connected to.
+    pub fn pushed(self: &Arc<Self>, from: NodeId, service: Service, body: &[u8]) {
+        let Some(peer) = self.peers.find(from) else {
+            return;
+        };
+        match service {
+            Service::Changes => self.followed(&peer, body),
+            Service::Order => match body {
+                [ordered::read_index::REQUEST, rest @ ..] => self.read_index_requested(&peer, rest),
+                [ordered::early_replies::RECEIPT, rest @ ..] => {
+                    peer.ordered.replies.take_receipt(rest)
+                }
+                _ => self.lease_message(from, None, body),
+            },
+            Service::Execute => peer.heard_of_late(),
+            _ => self.pushed_for_merging(&peer, service, body),
+        }
+    }
+}
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -1,4 +1,4 @@
-//! Keys and values in memory, and Redis' formats for values.
+//! Partitions, keys and values in memory.
 //!
 //! It must not know of commands, settings or connections, and it opens no file or socket.
 //!
@@ -7,8 +7,461 @@
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-pub mod rdb;
-pub mod store;
+pub mod access;
+mod blocks;
+mod buckets;
+pub mod byte_string;
+pub mod checksum;
+pub mod cold;
+mod collection;
+pub mod containers;
+#[cfg(feature = "testing")]
+pub mod contents;
+mod deadlines;
+mod defragment;
+mod departed;
+mod digest;
+pub mod divergence;
+pub mod effect;
+mod entry;
+mod guard;
+mod halves;
+mod horizon;
+pub mod hyperloglog;
+pub mod intents;
+mod keyspace;
+mod known;
+mod last_writes;
+pub mod log_index;
+pub mod marks;
+mod merge;
+#[cfg(test)]
+mod merge_tests;
+mod metadata;
+pub mod module;
+mod narrowing;
+mod operations;
+mod partition;
+mod past;
+mod prefetch;
+pub mod reader;
+pub mod region;
+mod register;
+mod replica;
+pub mod replies;
+pub mod siblings;
+mod sketch;
+pub mod staged_events;
+mod state;
+mod table;
+pub mod tap;
+mod text;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+
+pub use access::AccessClock;
+pub use blocks::Fields;
+pub use blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
+pub use checksum::Checksum;
+pub use collection::{
+    Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
+    ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,
+    SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
+};
+pub use collection::{Field, FieldRange, Weighed};
+pub use collection::{Part, Shelved};
+use coterie_base::databases::Databases;
+use coterie_base::lock::{Mutex, MutexGuard, place};
+use coterie_base::working_memory::MemoryPool;
+use coterie_order::Term;
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Partitions, Slot};
+pub use departed::{Departed, Departure};
+pub use departed::{Discards, Expiry, ExpiryDetail};
+pub use digest::BUCKETS;
+pub use effect::Kind;
+pub use entry::{Entry, Parts, element_effect};
+use halves::Halves;
+pub use halves::{Carry, Half};
+pub use keyspace::Keyspace;
+pub use module::ValueType;
+pub use operations::Known;
+pub use partition::Expired;
+pub use partition::Walker;
+pub use partition::{Aside, Garbage, Gone, Partition};
+pub use past::PastChange;
+pub use prefetch::{PREFETCH_KEYS, Prefetch};
+pub use table::{Hashed, POSITION_BITS, position};
+pub use text::Text;
+
+/// Outcome of merging a change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Merged {
+    /// The change is part of the state now.
+    New,
+    /// The state did not change: it already included the change, or no longer needs it.
+    Known,
+    /// The change lost to a newer one.
+    Superseded,
+}
+
+/// All partitions of a node, each behind its own lock.
+pub struct Store {
+    partitions: Box<[Padded]>,
+    rests: Box<[narrowing::LazyRest]>,
+    layout: Partitions,
+    databases: u32,
+    /// The partitions' seed, for hashing a key before its partition is locked.
+    seed: AtomicU64,
+    allocated: Account,
+    /// For each partition, a time before which nothing in it expires, Unix milliseconds.
+    due: Box<[AtomicU64]>,
+    /// The node's actor plus one; 0 when it is not part of a cluster.
+    actor: AtomicU32,
+    counts: Counts,
+    /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
+    promised: Box<[AtomicU64]>,
+    departed: Departed,
+    logs_expiry: Arc<AtomicBool>,
+    cold: Arc<cold::Shared>,
+    large_replies: Arc<replies::LargeReplies>,
+    working_memory: Arc<MemoryPool>,
+}
+
+/// Read access to partitions. Each is locked for the duration of a call, unless all of them are locked already.
+pub trait View {
+    /// Calls `visit` with the half of a partition that has a database.
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition));
+
+    /// Calls `visit` with each half of a partition.
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition));
+}
+
+impl<V: View + ?Sized> View for &V {
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look(id, database, visit);
+    }
+
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look_at_all(id, visit);
+    }
+}
+
+impl<V: View + ?Sized> View for Arc<V> {
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look(id, database, visit);
+    }
+
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
+        (**self).look_at_all(id, visit);
+    }
+}
+
+/// A look changes nothing, and so needs none of the accounting of a [`PartitionGuard`].
+impl View for Store {
+    fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
+        let halves = self.partitions[id.index()].0.lock_nth(id.0);
+        visit(halves.get(halves.half_of(database)));
+    }
+
+    fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
+        let halves = self.partitions[id.index()].0.lock_nth(id.0);
+        halves.all().for_each(visit);
+    }
+}
+
+#[derive(Default)]
+struct Counts {
+    /// Partitions with databases that merge.
+    merging: AtomicUsize,
+    /// Times that a copy has changed its state or the term of its position.
+    transitions: AtomicU64,
+}
+
+/// Bit beside a promised term that tells that this node leads.
+const LEADS: u64 = 1 << 63;
+
+/// A lock that shares no cache line with its neighbours.
+#[repr(align(128))]
+struct Padded(Mutex<Halves, { place::PARTITION }>);
+
+/// Counter of the memory that a store uses. Clones share the counter.
+#[derive(Clone, Default, Debug)]
+pub struct Account(Arc<AtomicI64>);
+
+impl Account {
+    /// Memory in use, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.0.load(Ordering::Relaxed).max(0) as usize
+    }
+
+    /// Adds to the memory in use, or subtracts if `bytes` is negative.
+    pub fn add(&self, bytes: i64) {
+        self.0.fetch_add(bytes, Ordering::Relaxed);
+    }
+}
+
+/// A locked partition, of which it shows one half. Unlocking it updates the store's memory account, the partition's next
+/// expiry and the queue of expired keys.
+pub struct PartitionGuard<'a> {
+    halves: MutexGuard<'a, Halves>,
+    half: Half,
+    counts: &'a Counts,
+    promised: &'a AtomicU64,
+    databases: u32,
+    allocated: &'a Account,
+    due: &'a AtomicU64,
+    departed: &'a Departed,
+    /// Memory in bytes and next expiry, as of locking.
+    before: (usize, u64),
+    /// Where the other keys are, if the lock is narrowed to some.
+    rest: Option<&'a narrowing::Rest>,
+}
+
+impl Store {
+    /// Creates an empty store. The hash seed determines the order of `SCAN`, so it must not change while there are
+    /// keys.
+    pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
+        let cold = Arc::<cold::Shared>::default();
+        let large_replies = Arc::<replies::LargeReplies>::default();
+        let working_memory = MemoryPool::unlimited();
+        let logs_expiry = Arc::<AtomicBool>::default();
+        let partitions = layout
+            .iter()
+            .map(|id| {
+                let mut halves = Halves::new(id, seed);
+                halves.get_mut(Half::Ordered).cold.shared = cold.clone();
+                halves.get_mut(Half::Ordered).observers.unlogged.is_wanted = logs_expiry.clone();
+                halves.get_mut(Half::Ordered).large_replies = large_replies.clone();
+                halves.get_mut(Half::Ordered).working_memory = working_memory.clone();
+                Padded(Mutex::new(halves))
+            })
+            .collect();
+        Store {
+            partitions,
+            rests: layout.iter().map(|_| Default::default()).collect(),
+            layout,
+            databases,
+            seed: AtomicU64::new(seed),
+            allocated: Account::default(),
+            due: layout.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
+            actor: AtomicU32::new(0),
+            counts: Counts::default(),
+            promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
+            departed: Departed::new(layout.count()),
+            logs_expiry,
+            large_replies,
+            working_memory,
+            cold,
+        }
+    }
+
+    /// Returns the node's pool.
+    pub fn working_memory(&self) -> &Arc<MemoryPool> {
+        &self.working_memory
+    }
+
+    /// How slots map to partitions.
+    pub fn layout(&self) -> Partitions {
+        self.layout
+    }
+
+    /// Number of databases.
+    pub fn databases(&self) -> u32 {
+        self.databases
+    }
+
+    /// Seed of the key hashes.
+    pub fn seed(&self) -> u64 {
+        self.seed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the position of a key in the order of scans.
+    pub fn place_of(&self, key: &[u8]) -> u64 {
+        position(xxhash_rust::xxh3::xxh3_64_with_seed(key, self.seed()))
+    }
+
+    /// Changes the hash seed. The store must be empty.
+    pub fn reseed(&self, seed: u64) {
+        debug_assert!(!self.has_keys());
+        self.seed.store(seed, Ordering::Relaxed);
+        self.ids().for_each(|id| {
+            let mut partition = self.lock(id);
+            partition
+                .halves
+                .all_mut()
+                .for_each(|half| half.reseed(seed));
+        });
+    }
+
+    /// Returns the partition of a key.
+    #[inline]
+    pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        self.layout.partition_of(Slot::of(key))
+    }
+
+    /// Locks a partition, and shows the half whose changes have one order. Several partitions must be locked in ascending
+    /// order.
+    pub fn lock(&self, id: PartitionId) -> PartitionGuard<'_> {
+        self.lock_inline(id)
+    }
+
+    /// The same without a call, for the path of all data commands.
+    #[inline(always)]
+    pub fn lock_inline(&self, id: PartitionId) -> PartitionGuard<'_> {
+        self.guard(id, self.partitions[usize::from(id.0)].0.lock_nth(id.0))
+    }
+
+    /// Locks a partition unless that would mean waiting.
+    pub fn try_lock(&self, id: PartitionId) -> Option<PartitionGuard<'_>> {
+        Some(self.guard(id, self.partitions[id.index()].0.try_lock()?))
+    }
+
+    #[inline(always)]
+    fn guard<'a>(
+        &'a self,
+        id: PartitionId,
+        mut halves: MutexGuard<'a, Halves>,
+    ) -> PartitionGuard<'a> {
+        let noted = self.departed.noted();
+        // Unlike `for`, this compiles to no loop.
+        (halves.all_mut()).for_each(|half| half.observers.noted = noted);
+        let before = measure(&halves);
+        PartitionGuard {
+            halves,
+            half: Half::Ordered,
+            counts: &self.counts,
+            promised: &self.promised[usize::from(id.0)],
+            databases: self.databases,
+            allocated: &self.allocated,
+            due: &self.due[usize::from(id.0)],
+            departed: &self.departed,
+            before,
+            rest: None,
+        }
+    }
+
+    /// Locks a partition, and shows the half whose replicas merge.
+    pub fn lock_merging(&self, id: PartitionId) -> PartitionGuard<'_> {
+        let mut partition = self.lock(id);
+        partition.show(Half::Merging);
+        partition
+    }
+
+    /// Locks a partition, and shows the half that has a database.
+    #[inline]
+    pub fn lock_for(&self, id: PartitionId, database: DatabaseId) -> PartitionGuard<'_> {
+        let mut partition = self.lock(id);
+        partition.show(partition.half_of(database));
+        partition
+    }
+
+    /// Returns the number of partitions in which replicas merge any database.
+    pub fn merging_partitions(&self) -> u64 {
+        self.counts.merging.load(Ordering::Acquire) as u64
+    }
+
+    /// Returns the highest term that a partition's copy has promised, and whether this node leads it. Does not lock the
+    /// partition, which a script may hold for long.
+    #[inline]
+    pub fn promised(&self, id: PartitionId) -> (Term, bool) {
+        let promised = self.promised[usize::from(id.0)].load(Ordering::Acquire);
+        (Term::from_bits(promised & !LEADS), promised & LEADS != 0)
+    }
+
+    /// Returns a number that grows whenever a copy changes its state, or the term of its position.
+    #[inline]
+    pub fn transitions(&self) -> u64 {
+        self.counts.transitions.load(Ordering::Acquire)
+    }
+
+    /// Whether replicas merge any database.
+    #[inline]
+    pub fn is_merging(&self) -> bool {
+        self.counts.merging.load(Ordering::Acquire) > 0
+    }
+
+    /// Returns a time before which nothing in a partition expires, Unix milliseconds. Does not lock the partition.
+    pub fn due_at(&self, id: PartitionId) -> u64 {
+        self.due[usize::from(id.0)].load(Ordering::Relaxed)
+    }
+
+    /// Returns the actor that stamps the changes coordinated by this node; `None` if the node is not part of a cluster.
+    pub fn actor(&self) -> Option<Actor> {
+        let number = self.actor.load(Ordering::Acquire).checked_sub(1)?;
+        Some(Actor(number as u16))
+    }
+
+    /// Sets the actor that stamps changes of databases whose replicas merge.
+    pub fn set_actor(&self, actor: Actor) {
+        self.actor.store(u32::from(actor.0) + 1, Ordering::Release);
+    }
+
+    /// Makes the node a replica that merges all databases, or a standalone one with `None`. For tests.
+    pub fn set_replicated(&self, actor: Option<Actor>) {
+        let number = actor.map_or(0, |actor| u32::from(actor.0) + 1);
+        self.actor.store(number, Ordering::Release);
+        let all = actor.map_or(0, |_| self.databases);
+        for id in self.ids() {
+            let mut partition = self.lock(id);
+            partition.change_over(Databases::first(all), Carry::AsWritten);
+        }
+    }
+
+    /// Whether there is any key.
+    pub fn has_keys(&self) -> bool {
+        self.ids()
+            .any(|id| self.lock(id).halves.all().any(Partition::has_keys))
+    }
+
+    /// Numbers of all partitions.
+    pub fn ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        self.layout.iter()
+    }
+
+    /// Queue of expired keys whose watchers have not been notified yet.
+    pub fn departed(&self) -> &Departed {
+        &self.departed
+    }
+
+    pub fn large_replies(&self) -> &replies::LargeReplies {
+        &self.large_replies
+    }
+
+    /// Returns whether leaders keep the names of expired keys and fields for the log.
+    pub fn logs_expiry(&self) -> bool {
+        self.logs_expiry.load(Ordering::Relaxed)
+    }
+
+    pub fn set_logs_expiry(&self, is_wanted: bool) {
+        self.logs_expiry.store(is_wanted, Ordering::Relaxed);
+    }
+
+    /// Memory of all keys, values and tables, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.allocated.bytes()
+    }
+
+    /// Returns the counter of that memory, which may outlive the store.
+    pub fn account(&self) -> Account {
+        self.allocated.clone()
+    }
+}
+
+/// Returns the bytes of a partition that count as data, and its next expiry. Only differences are used, so the bytes may wrap.
+#[inline(always)]
+fn measure(halves: &Halves) -> (usize, u64) {
+    let first = (
+        halves.get(Half::Ordered).replaced_bytes.wrapping_neg(),
+        u64::MAX,
+    );
+    halves.all().fold(first, |(bytes, due_at), half| {
+        (
+            bytes.wrapping_add(half.allocated_bytes()),
+            due_at.min(half.due_at()),
+        )
+    })
+}
 
 #[cfg(test)]
 coterie_base::unit_tests!();

@@ -3,14 +3,13 @@
 use std::fmt::Display;
 
 use coterie_cluster::topology::Wait;
-use coterie_config::config::Layout;
-use coterie_executor::executor::readiness::obstacles;
+use coterie_config::Layout;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::Slots;
 use coterie_executor::node::cluster_view::{
-    ClusterView, LayoutState, LayoutStatus, Liveness, PeerView,
+    ClusterView, LayoutState, LayoutStatus, Liveness, PeerView, Slots,
 };
 use coterie_executor::node::leads::{Lead, leads};
+use coterie_executor::readiness::obstacles;
 use coterie_protocol::NodeId;
 
 use super::exposition::{Exposition, Kind};

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_executor::executor::table;
 use coterie_executor::node::Node;
 use coterie_executor::node::statistics::CommandCounters;
+use coterie_executor::table;
 
 use super::exposition::{Exposition, Family, Kind};
 

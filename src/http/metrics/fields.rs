@@ -1,6 +1,6 @@
 //! Fields of `INFO` that are metrics as they stand.
 
-use coterie_commands::commands::report::{Field, Topic, Value, without_data};
+use coterie_commands::report::{Field, Topic, Value, without_data};
 use coterie_executor::node::Node;
 
 use super::exposition::Exposition;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_commands::commands::report::{self, Field, Topic, Value};
+use coterie_commands::report::{self, Field, Topic, Value};
 use coterie_executor::node::Node;
 
 use super::exposition::Exposition;

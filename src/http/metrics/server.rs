@@ -1,7 +1,7 @@
 //! Metrics about the process: what it is, its limits, its slow log and its audit log.
 
 use coterie_base::audit::{self, Counts};
-use coterie_commands::commands::report::{Topic, without_data};
+use coterie_commands::report::{Topic, without_data};
 use coterie_executor::node::Node;
 
 use super::exposition::{Exposition, Kind};

@@ -1,6 +1,6 @@
 //! Metrics of the disk tier, and of compression in memory.
 
-use coterie_commands::commands::report::{Field, tier};
+use coterie_commands::report::{Field, tier};
 use coterie_executor::node::Node;
 
 use super::exposition::Exposition;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use coterie_cluster::topology::{Member, MemberState, Policy, Step, Wait};
-use coterie_commands::commands::replicaof::report::Summary;
-use coterie_executor::executor::readiness::failures;
+use coterie_commands::replicaof::report::Summary;
 use coterie_executor::node::cluster_view::{ClusterView, LayoutStatus, Liveness};
 use coterie_executor::node::leads::{Lead, leads};
+use coterie_executor::readiness::failures;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use serde_json::{Value, json};
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use coterie_config::acl::{Access, AccessRequest};
-use coterie_executor::executor::Flags;
-use coterie_executor::executor::spec::Databases;
-use coterie_executor::executor::table::{self, Command};
+use coterie_executor::Flags;
 use coterie_executor::node::ports::PortKind;
 use coterie_executor::node::region::Role;
+use coterie_executor::spec::Databases;
+use coterie_executor::table::{self, Command};
 use serde_json::{Value, json};
 
 use super::replies::{SHOWN_BYTES, text};

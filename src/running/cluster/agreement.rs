@@ -7,7 +7,7 @@ use std::time::Duration;
 use coterie_base::aside::aside;
 use coterie_cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
-use coterie_commands::commands::agreement;
+use coterie_commands::agreement;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
 use coterie_executor::node::metadata_lease::LEASE_NS;

@@ -9,7 +9,7 @@ use coterie_base::aside::aside;
 use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 use futures_util::future::join_all;
 
 const EVICT_COLDER: Endpoint<u64, ()> = Endpoint::new("evict colder");

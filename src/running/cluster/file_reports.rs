@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_commands::commands::config::edits;
+use coterie_commands::config::edits;
 use coterie_executor::node::Node;
 use tokio::time::{Instant, sleep};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use coterie_cluster::topology::{MemberState, Placement};
 use coterie_executor::node::cluster_view::{Cluster, ClusterView};
 use coterie_protocol::PartitionId;
-use coterie_replication::replication::ordered::catching_up::Lag;
+use coterie_replication::ordered::catching_up::Lag;
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;

@@ -13,15 +13,14 @@ use coterie_cluster::topology::{
 };
 use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Refusal, Service, Transport, outdated};
-use coterie_commands::commands;
-use coterie_executor::executor::upgrade;
 use coterie_executor::node::Node;
+use coterie_executor::upgrade;
 use coterie_feeds::{changes, regions};
 use coterie_protocol::{ClusterId, NodeId};
-use coterie_replication::replication::ordered::term_ends;
-use coterie_replication::replication::ordered::wire::LEASE;
-use coterie_server::server::forwarded::Executors;
-use coterie_server::server::native::NativeClients;
+use coterie_replication::ordered::term_ends;
+use coterie_replication::ordered::wire::LEASE;
+use coterie_server::forwarded::Executors;
+use coterie_server::native::NativeClients;
 
 use super::start::bootstrap;
 use super::{
@@ -126,7 +125,7 @@ impl Handler for Dispatch {
             (Service::Functions, Some(call), _) => {
                 let (node, from) = (self.node.clone(), from.clone());
                 tokio::spawn(async move {
-                    commands::hear_of_library(node, &body).await;
+                    coterie_commands::hear_of_library(node, &body).await;
                     from.reply(call, &[]);
                 });
             }
@@ -180,7 +179,7 @@ impl Handler for Dispatch {
             }
             // It may have restarted with invalidations unsent, too quickly to count as failed.
             self.node.tracking.note_emptied();
-            commands::tell_of_libraries(&self.node, peer);
+            coterie_commands::tell_of_libraries(&self.node, peer);
         }
     }
 
@@ -250,7 +249,7 @@ mod tests {
     use std::time::Duration;
 
     use coterie_cluster::transport::{CallError, Options};
-    use coterie_config::config::Config;
+    use coterie_config::Config;
     use coterie_protocol::Partitions;
     use coterie_protocol::internal::execute::{ExecuteHead, execution};
 
@@ -279,7 +278,7 @@ mod tests {
         let node = Node::made_up(
             directory.path(),
             Config::default(),
-            commands::known_commands(),
+            coterie_commands::known_commands(),
         );
         let starting = transport(1, Dispatch::new(node.clone())).await;
         let asker = transport(2, Arc::new(Asker)).await;

@@ -9,7 +9,7 @@ use coterie_base::audit::{Event, Kind};
 use coterie_cluster::topology::healing::{Blocked, Observed, Remedy, Room};
 use coterie_cluster::topology::{Amendment, Change, MemberState, Topology};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
-use coterie_executor::executor::consensus::agree_for_node;
+use coterie_executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ProposalError;
 use coterie_protocol::NodeId;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use coterie_base::aside::aside;
 use coterie_cluster::topology::{JoinError, layout};
-use coterie_config::config::Layout;
-use coterie_executor::executor::consensus::agree_for_node;
+use coterie_config::Layout;
+use coterie_executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, masters};
 

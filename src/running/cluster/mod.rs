@@ -40,7 +40,7 @@ use coterie_cluster::topology::{Description, TopologyHandle};
 use coterie_cluster::transport::Transport;
 use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 
 pub(super) use recovery::{intact_without_this_node, is_recovering};
 pub(super) use secrets::read as read_secrets;

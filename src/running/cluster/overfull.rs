@@ -6,7 +6,7 @@ use std::time::Duration;
 use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 use futures_util::future::join_all;
 
 const OVERFULL: Endpoint<(), ()> = Endpoint::new("overfull replica");

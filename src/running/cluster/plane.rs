@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_cluster::topology::{BoxFuture, DataPlane, SyncSummary};
 use coterie_protocol::{Epoch, NodeId, PartitionId};
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 
 /// Replication as the topology's moves use it.
 pub(crate) struct Plane(pub(crate) Arc<Replication>);

@@ -8,7 +8,7 @@ use coterie_base::clock;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
 use coterie_protocol::Actor;
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 
 /// Asks a node for the number below which it has the replies to an actor's requests.
 const SETTLED: Endpoint<Actor, u64> = Endpoint {

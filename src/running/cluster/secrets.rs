@@ -8,7 +8,7 @@ use std::time::Duration;
 use coterie_base::aside::aside;
 use coterie_base::text::word;
 use coterie_cluster::transport::{Secret, Secrets};
-use coterie_config::config::Config;
+use coterie_config::Config;
 
 use super::ClusterError;
 use super::upkeep::Upkeep;

@@ -6,8 +6,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coterie_config::config::Config;
-use coterie_config::config::doors::connect;
+use coterie_config::Config;
+use coterie_config::doors::connect;
 use coterie_config::tls::Failure;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{INTERNAL_PORT_DISTANCE, internal_port};

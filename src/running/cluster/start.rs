@@ -18,16 +18,15 @@ use coterie_cluster::topology::{
     self, Description, Joined, Marker, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
 };
 use coterie_cluster::transport::{self, Secrets, Transport};
-use coterie_commands::commands;
-use coterie_config::config::Config;
-use coterie_config::config::doors::Door;
+use coterie_config::Config;
+use coterie_config::doors::Door;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal;
-use coterie_executor::executor::upgrade;
 use coterie_executor::node::cluster_view::{self, REMOVED, own_id};
 use coterie_executor::node::{Node, agreed_value};
+use coterie_executor::upgrade;
 use coterie_protocol::{ClusterId, NodeId, Partitions};
-use coterie_replication::replication::Replication;
+use coterie_replication::Replication;
 use tokio::sync::watch;
 
 use super::handler::{Calls, Dispatch};
@@ -81,15 +80,15 @@ pub fn start(
     if TopologyHandle::exists(&directory)
         && let Ok(stored) = stored_topology(&directory)
     {
-        commands::config::edits::note_stored(node, &stored.common);
+        coterie_commands::config::edits::note_stored(node, &stored.common);
     }
     let former = TopologyHandle::removal_in(&directory).map_err(topology::StartError::from)?;
     if let Some(topology) = former {
         node.set_removed();
         tracing::error!("{REMOVED}");
         let own = own_id(node.engine.log().id());
-        commands::agreement::put_in_force(node, topology.common.clone());
-        commands::agreement::compare_with_own(node);
+        coterie_commands::agreement::put_in_force(node, topology.common.clone());
+        coterie_commands::agreement::compare_with_own(node);
         let topology = Arc::new(topology);
         node.enter_cluster(Arc::new(Former { own, topology }), None);
         return Ok(None);
@@ -176,8 +175,8 @@ fn start_detached(node: &Node, directory: &Path) -> std::io::Result<()> {
             "this member of a cluster has neither 'port' nor 'cluster-port': it is read-only, and its data may be stale or incomplete"
         );
     }
-    commands::agreement::put_in_force(node, topology.common);
-    commands::agreement::compare_with_own(node);
+    coterie_commands::agreement::put_in_force(node, topology.common);
+    coterie_commands::agreement::compare_with_own(node);
     Ok(())
 }
 
@@ -351,7 +350,7 @@ impl Begin {
         node.remote.begin_life(life.time_ms);
         self.compare_policy(&topology.current());
         agreement::put_in_force(node, topology.current().common.clone()).await;
-        commands::agreement::compare_with_own(node);
+        coterie_commands::agreement::compare_with_own(node);
         node.agreed.lease.expire();
         replication.configure(&node.config.load());
         let members = topology.current();
@@ -390,7 +389,7 @@ impl Begin {
             first_topology: members,
         };
         let own = node.clone();
-        aside(move || commands::config::edits::anticipate(&own)).await;
+        aside(move || coterie_commands::config::edits::anticipate(&own)).await;
         upkeep.start();
         if cluster.is_cluster_of_one() && !node.agreed.is_begun() {
             // Before any client can change a user in memory only. After a failure, a task repeats it.

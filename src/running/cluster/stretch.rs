@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use coterie_cluster::topology::{Timing, Topic, Topology, leader_zone};
-use coterie_config::config::Config;
-use coterie_executor::executor::consensus::agree_for_node;
+use coterie_config::Config;
+use coterie_executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
 
 use super::start::with_agreed;

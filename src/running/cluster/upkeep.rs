@@ -7,9 +7,9 @@ use coterie_base::aside::aside;
 use coterie_base::lasting::lasting;
 use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
-use coterie_executor::executor::distributed;
+use coterie_executor::distributed;
 use coterie_executor::node::messages;
-use coterie_replication::replication::{Replication, Task};
+use coterie_replication::{Replication, Task};
 
 use super::{
     ClusterNode, agreement, file_reports, filling, healing, introduction, layout, log_ends,

@@ -1,6 +1,6 @@
 //! A blocking pop that a follower sends several times takes an element only for a client that still waits.
 
-use coterie_config::config::Durability;
+use coterie_config::Durability;
 
 use super::stretch::in_either_layout;
 use super::{

@@ -1,6 +1,6 @@
 //! A write through a follower takes one round trip, and each rule of early replies is needed.
 
-use coterie_config::config::Durability;
+use coterie_config::Durability;
 
 use super::follower_reads::in_a_layout;
 use super::stretch::{ROUND_TRIP, in_either_layout, sites};

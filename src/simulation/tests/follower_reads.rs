@@ -1,6 +1,6 @@
 //! Followers answer linearizable reads, and each of their rules is needed.
 
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 
 use super::{
     Flaw, Run, SHORTEST_TIMEOUT, Verdict, World, few_seeds, is_found, is_found_by, simulate, sweep,

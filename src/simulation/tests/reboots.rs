@@ -1,7 +1,7 @@
 //! Reboots lose nothing, and stop the cluster only while its replicas can't tell what was acknowledged (R11).
 
-use coterie_config::config::Durability::{self, Always, Everysec};
-use coterie_config::config::Layout;
+use coterie_config::Durability::{self, Always, Everysec};
+use coterie_config::Layout;
 
 use super::{
     Fault, Flaw, SEEDS, SHORTEST_TIMEOUT, Verdict, World, is_found_by, quick_or_full, seeds,

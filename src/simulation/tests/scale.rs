@@ -1,6 +1,6 @@
 //! The cost of a write does not grow with the cluster, and nodes that share no partition still serve each other's clients.
 
-use coterie_config::config::Durability;
+use coterie_config::Durability;
 
 use super::{Fault, Layouts, Run, SHORTEST_TIMEOUT, World, few_seeds, simulate, sweep};
 use crate::simulation::world::scale::Healing;

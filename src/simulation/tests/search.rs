@@ -1,7 +1,7 @@
 //! A scan of the model explains every query, and each of the rules Q1 to Q10 is needed.
 
 use coterie_base::seams::unit_tests::quick_or_full;
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 
 use super::{
     Flaw, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate, sweep,

@@ -1,6 +1,6 @@
 //! Each rule of distributed transactions has a schedule that goes wrong without it.
 
-use coterie_config::config::{Durability, Layout};
+use coterie_config::{Durability, Layout};
 use coterie_executor::node::distributed::Breakpoint::{Decided, Executed, Prepared};
 
 use super::{

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_config::config::Spill;
+use coterie_config::Spill;
 use coterie_disk::tier::MemoryStore;
 use coterie_protocol::DatabaseId;
 

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use coterie_executor::executor::execute_one;
-use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::execute_one;
+use coterie_executor::session::{Origin, Session};
 use coterie_protocol::{OwnedRequest, Quorum};
 
 use super::{Call, Durability, Fault, Ms, World, one_in, random_range};

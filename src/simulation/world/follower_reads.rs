@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
-use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::{Pipeline, distributed, execute};
 use coterie_executor::node::pause::PauseMode;
+use coterie_executor::session::{Origin, Session};
+use coterie_executor::{Pipeline, distributed, execute};
 use coterie_protocol::{OwnedRequest, Quorum};
 
 use super::series::text_of;

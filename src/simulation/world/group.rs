@@ -1,7 +1,7 @@
 //! Scenarios in which a replica of a group of four partitions could end up with half of a transaction.
 
 use coterie_base::seams::{FastPath, simulated};
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 use coterie_protocol::DatabaseId;
 
 use super::{Call, Fault, Ms, Process, World};

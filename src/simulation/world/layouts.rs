@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coterie_cluster::topology::Topology;
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 
 use super::World;
 use crate::simulation::consensus::Consensus;

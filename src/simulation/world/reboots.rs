@@ -1,6 +1,6 @@
 //! Runs in which machines reboot. No two of them lose the same write, so the guarantees allow no loss.
 
-use coterie_config::config::{Durability, Layout};
+use coterie_config::{Durability, Layout};
 use coterie_protocol::PartitionId;
 
 use super::{Call, Fault, KEYS, Ms, Outcome, PartitionCopy, World, machine_of};

@@ -1,7 +1,7 @@
 //! A scenario in which records lack the values of replies, temporary keys and expiring fields during random faults.
 
 use coterie_base::seams::random_range;
-use coterie_executor::executor::reply::REPLY_LOST;
+use coterie_executor::reply::REPLY_LOST;
 
 use super::workload::{TAGS, Workload, run};
 use super::{Call, World};

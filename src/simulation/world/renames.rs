@@ -2,7 +2,7 @@
 
 use coterie_base::seams::random_range;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::store::{Checksum, Store};
+use coterie_store::{Checksum, Store};
 
 use super::workload::{TAGS, Workload, run};
 use super::{Call, World};

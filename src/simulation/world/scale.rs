@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_cluster::topology::Topology;
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 use redis_protocol::resp2::types::OwnedFrame;
 
 use super::transactions::{ask, session};

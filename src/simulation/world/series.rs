@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::{Pipeline, execute};
+use coterie_executor::session::{Origin, Session};
+use coterie_executor::{Pipeline, execute};
 use coterie_protocol::{Frame, OwnedRequest};
 
 use super::{Call, World};

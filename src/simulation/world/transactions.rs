@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use coterie_base::lock::Mutex;
 use coterie_base::seams::random_range;
-use coterie_executor::executor::execute_one;
-use coterie_executor::executor::session::{Origin, Session};
+use coterie_executor::execute_one;
 use coterie_executor::node::Node;
+use coterie_executor::session::{Origin, Session};
 use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_torture::transactions::Bank;
-use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
+use redis_protocol::resp2::decode::decode;
+use redis_protocol::resp2::types::OwnedFrame;
 
 use super::World;
 use super::layouts::Layouts;

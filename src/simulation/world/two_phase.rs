@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use coterie_config::config::{Durability, Layout};
-use coterie_executor::executor::execute_one;
-use coterie_executor::executor::session::{Origin, Session};
+use coterie_config::{Durability, Layout};
+use coterie_executor::execute_one;
 use coterie_executor::node::distributed::{Breakpoint, Distributed};
+use coterie_executor::session::{Origin, Session};
 use coterie_protocol::OwnedRequest;
 
 use super::{Fault, Ms, World, machine_of};

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use coterie_commands::import::{ImportError, Snapshot};
 use coterie_harness::{Options, Program, Server};
-use coterie_store::rdb::file::{FileError, FileReader, Item, Problem};
+use coterie_rdb::file::{FileError, FileReader, Item, Problem};
 use proptest::prelude::*;
 use proptest::sample::Index;
 

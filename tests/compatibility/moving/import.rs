@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_harness::{Cluster, Link, Options, Program, Server, Setup, encode_command, wait_until};
 
 use super::specimen::{

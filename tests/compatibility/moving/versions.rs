@@ -1,7 +1,7 @@
 //! A Redis gets only what its version and its modules can load.
 
 use coterie_harness::{Cluster, Link, Options, Program, Server, Setup, wait_until};
-use coterie_store::rdb::module_version;
+use coterie_rdb::module_version;
 
 use super::modules::replica_of;
 use super::specimen::{assert_says, ctl, options, run};

@@ -1,7 +1,7 @@
 //! Point-in-time restore across restarts and failovers, and the gaps that must not be closed.
 
-use coterie_engine::engine::JOINED;
-use coterie_engine::engine::backup::Rebuilt;
+use coterie_engine::JOINED;
+use coterie_engine::backup::Rebuilt;
 use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
 
 use super::clusters::agreed_digest;

@@ -1,6 +1,6 @@
 //! Backups of a single server: what they contain, how they grow, and what the server keeps for them.
 
-use coterie_engine::engine::backup::Rebuilt;
+use coterie_engine::backup::Rebuilt;
 use coterie_harness::{Connection, Server, wait_until};
 
 use super::data::{Accounts, LIBRARY, digest, moment, run, write_all_types, write_large_values};

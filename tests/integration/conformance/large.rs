@@ -1,7 +1,7 @@
 //! Module values that are copied in several parts.
 
 use coterie_harness::{Cluster, Connection, Server, wait_until};
-use coterie_store::rdb::file::{FileReader, Item};
+use coterie_rdb::file::{FileReader, Item};
 
 use crate::backup::data::digest;
 use crate::backup::tool::{Backup, options, server};
@@ -110,7 +110,7 @@ fn checkpoints_backups_files_and_full_syncs_keep_them() {
 fn a_value_is_unreadable_until_its_last_part() {
     let (original, mut target, folder) = (filled(), server(), Backup::new());
     ctl("export", &folder, original.port());
-    coterie_commands::commands::module_values::register_types();
+    coterie_commands::module_values::register_types();
     let file = std::fs::read(folder.path("dump.rdb")).unwrap();
     let items = FileReader::default().read_all(&file).unwrap().1;
     let parts = Vec::from_iter(items.iter().filter_map(|it| match it {

@@ -2,7 +2,7 @@
 
 use coterie_harness::Connection;
 use coterie_protocol::remote;
-use coterie_store::rdb::file::{FileReader, Item, Problem};
+use coterie_rdb::file::{FileReader, Item, Problem};
 use proptest::prelude::*;
 use proptest::sample::Index;
 

@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use coterie_harness::{Connection, wait_until};
-use coterie_store::rdb::file::{FileReader, Item};
+use coterie_rdb::file::{FileReader, Item};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::source::Source;

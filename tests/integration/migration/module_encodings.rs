@@ -1,6 +1,6 @@
 //! Values of modules in their earlier encodings, and in unknown ones. The bytes are constructed, not recorded.
 
-use coterie_store::rdb::{put_number, sign};
+use coterie_rdb::{put_number, sign};
 
 use super::{file, first_start, has, import, module_id, run, server, signed};
 

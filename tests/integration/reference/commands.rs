@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::executor::{Argument, CommandSpec, Flags, Handler, Keys, table};
+use coterie_executor::{Argument, CommandSpec, Flags, Handler, Keys, table};
 
 /// Returns the commands and subcommands that clients can call, by the name that they type.
 pub fn callable() -> BTreeMap<String, &'static CommandSpec> {
-    coterie_commands::commands::table::register();
+    coterie_commands::table::register();
     let specs = table::all().iter().map(|command| command.spec);
     specs
         .filter(|spec| !spec.flags.contains(Flags::INTERNAL))

@@ -1,6 +1,6 @@
 //! Generates `coterie-commands.md` from the command table and a server's `HELP` replies.
 
-use coterie_executor::executor::spec::categories;
+use coterie_executor::spec::categories;
 use coterie_harness::pages::text;
 use coterie_harness::{Connection, Protocol, Reply, Server};
 

@@ -7,16 +7,16 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
-use coterie_commands::commands::report::human_bytes;
-use coterie_engine::engine::backup::SNAPSHOT_FAILED;
+use coterie_commands::report::human_bytes;
+use coterie_engine::backup::SNAPSHOT_FAILED;
 use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
 use coterie_protocol::remote::Reply;
-use coterie_store::rdb::export::Tally as ExportTally;
-use coterie_store::rdb::export::{
-    has_ambiguous_streams, has_arrays, has_stripped_streams, strictest_requirement,
+use coterie_rdb::export::{
+    Tally as ExportTally, has_ambiguous_streams, has_arrays, has_stripped_streams, read_tally,
+    strictest_requirement,
 };
-use coterie_store::rdb::file::{FileError, ModuleFilter};
-use coterie_store::rdb::requirement::Requirement;
+use coterie_rdb::file::{FileError, ModuleFilter};
+use coterie_rdb::requirement::Requirement;
 
 use crate::backup::indexes;
 use crate::client::{Client, ClientError, Target};
@@ -237,7 +237,7 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
         }
     }
     let unexpected = || ClientError::Unexpected(arguments.target.address.clone());
-    let tally = ExportTally::read(&end).ok_or_else(unexpected)?;
+    let tally = read_tally(&end).ok_or_else(unexpected)?;
     if has_ambiguous_streams(&end) {
         let reader = arguments.reader.ok_or(ExportError::AmbiguousStream)?;
         reader.warn_of_streams();

@@ -177,7 +177,7 @@ fn parse() -> Result<Arguments, clap::Error> {
 }
 
 fn main() -> ExitCode {
-    coterie_commands::commands::module_values::register_types();
+    coterie_commands::module_values::register_types();
     let arguments = parse().unwrap_or_else(|error| without_values(error).exit());
     let mut output = io::BufWriter::new(io::stdout().lock());
     let result = match arguments.command {

@@ -1,6 +1,6 @@
 //! The doctor's checks of a cluster over distant sites.
 
-use coterie_config::config::ROUND_TRIP_MAX_MS;
+use coterie_config::ROUND_TRIP_MAX_MS;
 
 use super::cluster::Heard;
 use super::finding::Finding;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 
 use super::Marker;
 

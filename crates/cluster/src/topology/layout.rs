@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_config::config::{Layout, Redirect};
+use coterie_config::{Layout, Redirect};
 use coterie_protocol::NodeId;
 
 use super::{Entries, MemberState, Topic, Topology};

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
-use coterie_config::config::doors;
+use coterie_config::doors;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::datagram::{self, HEADER, Header, ReplayWindow};
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use coterie_base::seams::TcpStream;
 use coterie_base::strand::Socket;
-use coterie_config::config::doors;
+use coterie_config::doors;
 use coterie_config::tls::Certificates;
 use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Purpose, Side, Transcript, clock_offset_ms,

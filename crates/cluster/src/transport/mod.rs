@@ -46,10 +46,11 @@ use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lasting::lasting;
 use coterie_base::lock::{RwLock, place};
 use coterie_base::strand::Strand;
-use coterie_config::config::doors::{self, Door, local};
+use coterie_config::doors::{self, Door, local};
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId};
+
 use datagrams::Datagrams;
 pub use error::{CallError, DatagramError, SendError};
 pub use inbound::Inbound;
@@ -62,6 +63,7 @@ pub use secrets::Secrets;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+
 use tolerance::Tolerance;
 pub use traffic::{Counters, LEASE_GRANT, sending_time};
 

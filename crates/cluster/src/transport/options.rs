@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::clock::Clock;
-use coterie_config::config::doors::Door;
+use coterie_config::doors::Door;
 use coterie_config::tls::Certificates;
 use coterie_protocol::internal::{NEWEST_VERSION, OLDEST_VERSION, Secret, frame};
 use coterie_protocol::{ClusterId, NodeId, Partitions};

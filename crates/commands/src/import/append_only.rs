@@ -7,7 +7,7 @@ use std::path::Path;
 use coterie_feeds::redis_replication::normalize;
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{Limits, OwnedRequest, Request, Scanner};
-use coterie_store::rdb::BYTES_MAX;
+use coterie_rdb::BYTES_MAX;
 
 use super::ImportError;
 use super::snapshot::PIECE_BYTES;

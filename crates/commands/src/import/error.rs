@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use coterie_store::rdb::file::{FileError, Problem};
+use coterie_rdb::file::{FileError, Problem};
 
 pub(super) const CANNOT_BE_SKIPPED: &str = "It can't be skipped, since its end is unknown. Remove it at the source, or \
                                             try a later version of Coterie";

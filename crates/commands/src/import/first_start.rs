@@ -13,9 +13,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coterie_cluster::topology;
-use coterie_config::config::{Config, redis_files};
+use coterie_config::{Config, redis_files};
 use coterie_disk::wal;
-use coterie_engine::engine::Scope;
+use coterie_engine::Scope;
 use coterie_executor::node::Node;
 use coterie_protocol::DatabaseId;
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Chain, Cursor, Read};
 use std::os::unix::fs::FileExt;
 
-use coterie_store::rdb::file::Trailer;
+use coterie_rdb::file::Trailer;
 use lz4_flex::frame::FrameDecoder;
 
 /// The beginning of Valkey's envelope. Its version, the codec, a reserved byte and the kind of contents follow.

@@ -11,13 +11,13 @@ use coterie_executor::node::checkpoints::is_checkpoint_due;
 use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
 use coterie_feeds::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
-use coterie_store::rdb::file::Item;
+use coterie_rdb::file::Item;
 use tokio::runtime::Runtime;
 
 use super::replay::{LONG_AGO_MS, Replay, count_from_now};
 use super::report::shown;
 use super::{ImportError, Report, Snapshot, Source, append_only, begins_with_snapshot};
-use crate::commands::dump::loader::{KeyLoader, NotLoaded};
+use crate::dump::loader::{KeyLoader, NotLoaded};
 
 /// Most threads that store keys. They share the end of the log.
 const THREADS_MAX: usize = 4;

@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use coterie_base::clock::Clock;
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_config::config::{Config, Durability};
-use coterie_engine::engine::tiering::TierOptions;
-use coterie_engine::engine::{Engine, EngineOptions};
+use coterie_config::{Config, Durability};
+use coterie_engine::tiering::TierOptions;
+use coterie_engine::{Engine, EngineOptions};
 use coterie_executor::node::{Node, tiering};
 
-use crate::commands::known_commands;
+use crate::known_commands;
 
 pub use error::ImportError;
 pub use first_start::FirstStart;

@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
-use coterie_config::config::Config;
-use coterie_engine::engine::{Moment, Scope};
-use coterie_executor::executor::call::bytes_max;
-use coterie_executor::executor::entry::execute;
-use coterie_executor::executor::reply::{Replies, Status};
-use coterie_executor::executor::session::Session;
-use coterie_executor::executor::spec::{Categories, CommandSpec, Flags};
-use coterie_executor::executor::{Pipeline, table};
+use coterie_config::Config;
+use coterie_engine::{Moment, Scope};
+use coterie_executor::call::bytes_max;
+use coterie_executor::entry::execute;
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
+use coterie_executor::reply::{Replies, Status};
+use coterie_executor::session::Session;
+use coterie_executor::spec::{Categories, CommandSpec, Flags};
+use coterie_executor::{Pipeline, table};
 use coterie_feeds::redis_replication::list_move::ListMove;
 use coterie_feeds::redis_replication::{is_repeated_add, samples, valkey_json};
 use coterie_protocol::{DatabaseId, Request};
-use coterie_store::store::effect::Effect;
-use coterie_store::store::{Entry, Kind, element_effect};
+use coterie_store::effect::Effect;
+use coterie_store::{Entry, Kind, element_effect};
 
-use crate::commands::dump::loader::{NotLoaded, wait_for_room};
+use crate::dump::loader::{NotLoaded, wait_for_room};
 
 /// The time at which an append-only file is replayed, 1971. Nothing may expire meanwhile, since a later command can still
 /// extend it.

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use coterie_executor::node::indexes::SearchMetadata;
 use coterie_feeds::redis_replication::definitions::is_of_search;
 use coterie_feeds::redis_replication::losses;
-use coterie_store::rdb::export::INDEXES;
-use coterie_store::rdb::file::Item;
+use coterie_rdb::export::INDEXES;
+use coterie_rdb::file::Item;
 
 /// Most kinds of things that are named, since a file could have any number.
 const KINDS_MAX: usize = 100;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coterie_base::lock::{Mutex, place};
-use coterie_store::rdb::file::{FileError, FileReader, Item, Problem};
+use coterie_rdb::file::{FileError, FileReader, Item, Problem};
 
 use super::ImportError;
 use super::error::CANNOT_BE_SKIPPED;

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use coterie_protocol::{Limits, Scanner};
-use coterie_store::rdb::file::has_signature;
+use coterie_rdb::file::has_signature;
 
 use super::ImportError;
 use super::input::ENVELOPE;

@@ -1,6 +1,6 @@
 //! A backup that a connection reads.
 
-use coterie_executor::executor::session::backup::{PIECE_BYTES, Reading, STALLED_AFTER};
+use coterie_executor::session::backup::{PIECE_BYTES, Reading, STALLED_AFTER};
 use coterie_protocol::PartitionId;
 use tokio::sync::mpsc;
 

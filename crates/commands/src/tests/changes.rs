@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use coterie_config::config::Config;
-use coterie_executor::executor::execute_one;
-use coterie_executor::executor::session::{Origin, Session};
+use coterie_config::Config;
+use coterie_executor::execute_one;
 use coterie_executor::node::Node;
+use coterie_executor::session::{Origin, Session};
 use coterie_feeds::changes::mirror::Mirror;
 use coterie_feeds::changes::shared::HEARTBEAT;
 use coterie_feeds::changes::*;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
-use coterie_store::store::effect::Effect;
+use coterie_store::effect::Effect;
 use tempfile::TempDir;
 
 struct Server {
@@ -28,7 +28,7 @@ impl Server {
     fn new() -> Server {
         let (directory, mut config) = (tempfile::tempdir().unwrap(), Config::default());
         config.change_log_size = 64 << 20;
-        let node = Node::made_up(directory.path(), config, crate::commands::known_commands());
+        let node = Node::made_up(directory.path(), config, crate::known_commands());
         Server {
             node,
             _directory: directory,

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use coterie_executor::executor::attempt::attempt;
-use coterie_executor::executor::batch::Batch;
-use coterie_executor::executor::reply::Replies;
-use coterie_executor::executor::session::Session;
-use coterie_executor::executor::{Pipeline, begin, execute_one};
+use coterie_executor::attempt::attempt;
+use coterie_executor::batch::Batch;
 use coterie_executor::node::Node;
 use coterie_executor::node::messages::deliver;
+use coterie_executor::reply::Replies;
+use coterie_executor::session::Session;
+use coterie_executor::{Pipeline, begin, execute_one};
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};

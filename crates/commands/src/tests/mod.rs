@@ -12,12 +12,12 @@ mod spec;
 use std::sync::Arc;
 
 use coterie_base::clock::Clock;
-use coterie_config::config::{Config, Durability};
+use coterie_config::{Config, Durability};
 use coterie_disk::wal;
-use coterie_engine::engine::{Engine, EngineOptions};
-use coterie_executor::executor::session::Session;
+use coterie_engine::{Engine, EngineOptions};
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
+use coterie_executor::session::Session;
 use coterie_protocol::Partitions;
 
 fn durable_node(directory: &std::path::Path) -> Arc<Node> {
@@ -35,12 +35,7 @@ fn durable_node(directory: &std::path::Path) -> Arc<Node> {
         log,
     };
     let (engine, _) = Engine::open(options).unwrap();
-    Node::new(
-        engine,
-        config,
-        Clock::System,
-        crate::commands::known_commands(),
-    )
+    Node::new(engine, config, Clock::System, crate::known_commands())
 }
 
 fn session(id: u64) -> Session {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use coterie_executor::executor::Haste;
-use coterie_executor::executor::attempt::{Outcome, attempt};
-use coterie_executor::executor::batch::Batch;
-use coterie_executor::executor::delay::Delay;
+use coterie_executor::Haste;
+use coterie_executor::attempt::{Outcome, attempt};
+use coterie_executor::batch::Batch;
+use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use coterie_executor::executor::attempt::Context;
-use coterie_executor::executor::batch::Batch;
-use coterie_executor::executor::pipeline::FrontEnd;
-use coterie_executor::executor::session::Session;
+use coterie_executor::attempt::Context;
+use coterie_executor::batch::Batch;
 use coterie_executor::node::Node;
+use coterie_executor::pipeline::FrontEnd;
+use coterie_executor::session::Session;
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};

@@ -1,10 +1,10 @@
 //! Secrets among the arguments of commands are not shown.
 
-use coterie_executor::executor::statistics::redacted;
-use coterie_executor::executor::table;
+use coterie_executor::statistics::redacted;
+use coterie_executor::table;
 use coterie_protocol::OwnedRequest;
 
-use crate::commands::table::register;
+use crate::table::register;
 
 fn shown(line: &str) -> String {
     register();

@@ -1,6 +1,6 @@
 //! The standby's end of a link between regions.
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_executor::node::Node;
 use coterie_feeds::regions::apply::Applier;
 use coterie_feeds::regions::link::LinkError;
@@ -24,11 +24,7 @@ impl Transport for Silent {
 #[tokio::test]
 async fn barriers_do_not_keep_a_silent_link_alive() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::made_up(
-        directory.path(),
-        Config::default(),
-        crate::commands::known_commands(),
-    );
+    let node = Node::made_up(directory.path(), Config::default(), crate::known_commands());
     let (applier, mut transport) = (Applier::claim(&node, 1).await.unwrap(), Silent);
     tokio::time::pause();
     let barriers = async {

@@ -1,14 +1,14 @@
 //! Rules for the descriptions of commands, so that a new command can't leak a secret, skip a check or run twice by
 //! mistake.
 
-use coterie_executor::executor::spec::{
+use coterie_executor::spec::{
     Argument, Categories, Channels, CommandSpec, Databases, Flags, Handler, KeyFlags, Keys, Parts,
     Plain, Secrets,
 };
-use coterie_executor::executor::table;
+use coterie_executor::table;
 use coterie_protocol::OwnedRequest;
 
-use crate::commands::table::register;
+use crate::table::register;
 
 fn all() -> impl Iterator<Item = &'static CommandSpec> {
     register();

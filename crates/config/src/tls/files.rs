@@ -14,7 +14,7 @@ use rustls::{Error, RootCertStore, SupportedProtocolVersion};
 
 use super::error::{CertificateError, Flaw, InvalidName};
 use super::pem;
-use crate::config::{ClientCertificates, Config};
+use crate::{ClientCertificates, Config};
 
 /// Largest file that is read, in bytes. A system's bundle of all public authorities is a twentieth of that.
 const FILE_BYTES_MAX: u64 = 4 << 20;

@@ -20,7 +20,7 @@ use rustls::pki_types::UnixTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use crate::config::Config;
+use crate::Config;
 use error::Rejection;
 pub use error::{CertificateError, Flaw};
 pub use failure::Failure;

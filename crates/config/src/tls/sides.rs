@@ -18,7 +18,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::error::{CertificateError, Rejection};
 use super::files::{Contents, Settings};
 use super::names::ExpectedName;
-use crate::config::ClientCertificates;
+use crate::ClientCertificates;
 
 /// All sides that a node takes in handshakes.
 pub(super) struct Sides {

@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use coterie_cluster::topology::Common;
+use coterie_config::Config;
 use coterie_config::acl::{Acl, User};
-use coterie_config::config::Config;
 use tokio::sync::{RwLock, RwLockReadGuard, Semaphore, watch};
 
 use super::metadata_lease::MetadataLease;

@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use coterie_base::lock::{Mutex, place};
-use coterie_engine::engine::{PlaceId, WaitedKeys};
+use coterie_engine::{PlaceId, WaitedKeys};
 use coterie_protocol::{DatabaseId, OwnedRequest};
-use coterie_store::store::Kind;
+use coterie_store::Kind;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

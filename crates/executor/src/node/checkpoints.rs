@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_disk::wal::priority;
-use coterie_engine::engine::CheckpointError;
+use coterie_engine::CheckpointError;
 use tokio::sync::oneshot;
 
 use super::Node;
@@ -94,7 +94,7 @@ fn is_too_long(grown: u64, limit: u64, last_checkpoint: Option<u64>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use coterie_config::config::Config;
+    use coterie_config::Config;
 
     use super::*;
 

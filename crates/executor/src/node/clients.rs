@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use coterie_base::clock::now_ns;
 use coterie_base::lock::{Mutex, place};
+use coterie_config::OutputBufferLimit;
 use coterie_config::acl::Account;
-use coterie_config::config::OutputBufferLimit;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::sync::Notify;
 

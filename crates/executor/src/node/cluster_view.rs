@@ -18,8 +18,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_cluster::topology::{
     Amendment, Member, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Topology, Wait,
 };
-use coterie_config::config::Config;
-use coterie_config::config::doors::Door;
+use coterie_config::Config;
+use coterie_config::doors::Door;
 use coterie_disk::wal::{Log, LogOffset, NoRoom};
 use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Partitions};
 use sha2::{Digest, Sha256};

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::AtomicBool;
 
+use coterie_config::Config;
 use coterie_config::acl::file::Users;
-use coterie_config::config::Config;
 use tokio::sync::Notify;
 
 /// Settings and users before any command has changed them.

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use coterie_cluster::topology::Member;
-use coterie_config::config::EndpointType;
+use coterie_config::EndpointType;
 use coterie_protocol::NodeId;
 
 use super::Node;

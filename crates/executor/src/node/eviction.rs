@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use coterie_base::clock::now_ns;
-use coterie_config::config::{Config, MaxmemoryPolicy};
-use coterie_engine::engine::tiering::TierSettings;
-use coterie_engine::engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
+use coterie_config::{Config, MaxmemoryPolicy};
+use coterie_engine::tiering::TierSettings;
+use coterie_engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 
 use super::Node;
 use super::memory::has_statistics;

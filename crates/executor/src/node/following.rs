@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use coterie_base::lock::Mutex;
-use coterie_config::config::Address;
+use coterie_config::Address;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, oneshot, watch};

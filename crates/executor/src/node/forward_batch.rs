@@ -7,8 +7,8 @@ use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_order::Term;
 use coterie_protocol::internal::batch::Head;
-use coterie_replication::replication::ordered::Partitions;
-use coterie_replication::replication::{Operation, Peer};
+use coterie_replication::ordered::Partitions;
+use coterie_replication::{Operation, Peer};
 use tokio::time::Instant;
 
 use super::outstanding::Subject;

@@ -1,7 +1,7 @@
 //! The number of keys that a node stores.
 
-use coterie_store::store::Partition;
-use coterie_store::store::cold::ColdTotals;
+use coterie_store::Partition;
+use coterie_store::cold::ColdTotals;
 
 use super::Node;
 

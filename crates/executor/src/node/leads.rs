@@ -1,8 +1,8 @@
 //! Leader, term and lease of each partition, as far as this node knows.
 
 use coterie_protocol::{NodeId, PartitionId};
-use coterie_replication::replication::Replication;
-use coterie_replication::replication::ordered::Leader;
+use coterie_replication::Replication;
+use coterie_replication::ordered::Leader;
 
 use crate::node::Node;
 use crate::node::cluster_view::ClusterView;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use coterie_base::lasting::vital_thread;
-use coterie_store::store::module::Turn;
+use coterie_store::module::Turn;
 
 use crate::node::Node;
 

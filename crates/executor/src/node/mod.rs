@@ -66,16 +66,16 @@ use coterie_base::audit::AuditLog;
 use coterie_base::clock::Clock;
 use coterie_base::lock::Mutex;
 use coterie_config::acl::{Acl, KnownCommands};
-use coterie_config::config::{Config, Durability};
 use coterie_config::tls::Certificates;
-pub use coterie_engine::engine::long_commands;
-use coterie_engine::engine::{Engine, EvictionPolicy, Moment};
-use coterie_lua::lua::functions::Functions;
-use coterie_lua::lua::scripts::Scripts;
+use coterie_config::{Config, Durability};
+pub use coterie_engine::long_commands;
+use coterie_engine::{Engine, EvictionPolicy, Moment};
+use coterie_lua::functions::Functions;
+use coterie_lua::scripts::Scripts;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_replication::replication::Replication;
-use coterie_store::store::access::LfuSettings;
-use coterie_store::store::{AccessClock, Partition, View};
+use coterie_replication::Replication;
+use coterie_store::access::LfuSettings;
+use coterie_store::{AccessClock, Partition, View};
 use tokio::sync::watch;
 
 use blocked::BlockedClients;
@@ -322,7 +322,7 @@ impl Node {
         config: Config,
         commands: &'static KnownCommands,
     ) -> Arc<Node> {
-        let options = coterie_engine::engine::EngineOptions::for_tests(directory, 16, 4);
+        let options = coterie_engine::EngineOptions::for_tests(directory, 16, 4);
         let (engine, _) = Engine::open(options).unwrap();
         Node::new(engine, config, Clock::System, commands)
     }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use coterie_base::events::EventClasses;
 use coterie_base::lock::{Mutex, place};
-use coterie_config::config::OutputBufferLimit;
-use coterie_engine::engine::{Notice, Report, Role, Wanted};
+use coterie_config::OutputBufferLimit;
+use coterie_engine::{Notice, Report, Role, Wanted};
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
 use coterie_protocol::{DatabaseId, NodeId};
-use coterie_replication::replication::peers::NodeSet;
-use coterie_replication::replication::{Peer, Replication};
-use coterie_store::store::Departure;
+use coterie_replication::peers::NodeSet;
+use coterie_replication::{Peer, Replication};
+use coterie_store::Departure;
 
 use crate::node::Node;
 use crate::node::cluster_view::masters::publishes_events;

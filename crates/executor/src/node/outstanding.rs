@@ -12,11 +12,11 @@ use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_disk::wal::LogOffset;
-use coterie_engine::engine::loads::Loads;
+use coterie_engine::loads::Loads;
 use coterie_order::Term;
 use coterie_protocol::{OwnedRequest, PartitionId, RequestList, RequestPlace};
-use coterie_replication::replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
-use coterie_store::store::Half;
+use coterie_replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
+use coterie_store::Half;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 

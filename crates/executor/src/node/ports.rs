@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 

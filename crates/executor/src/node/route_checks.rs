@@ -5,9 +5,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use coterie_replication::replication::Replication;
-use coterie_replication::replication::peers::NodeSet;
-use coterie_replication::replication::routes::Routes;
+use coterie_replication::Replication;
+use coterie_replication::peers::NodeSet;
+use coterie_replication::routes::Routes;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use coterie_base::lock::{Mutex, place};
 use coterie_config::acl::User;
-use coterie_config::config::logging::LogControl;
-use coterie_config::config::{Config, RewriteError};
-use coterie_engine::engine::tiering::TierSettings;
+use coterie_config::logging::LogControl;
+use coterie_config::{Config, RewriteError};
+use coterie_engine::tiering::TierSettings;
 
 use super::{Node, uses_counted};
 
@@ -77,7 +77,7 @@ impl Node {
         match self.replication() {
             Some(replication) => replication.configure(&config),
             None => (self.engine.log())
-                .set_durability(coterie_config::config::log_durability(config.durability)),
+                .set_durability(coterie_config::log_durability(config.durability)),
         }
         config.redis_version.show_to_scripts();
         self.engine.log().keep_room_for_deletes(config.disk_tier);

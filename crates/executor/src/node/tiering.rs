@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use coterie_base::lasting::vital_thread;
 use coterie_disk::wal::LogOffset;
-use coterie_engine::engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering, remembered};
+use coterie_engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering, remembered};
 
 use crate::node::Node;
 use crate::node::memory::{self, ProcessMemory};

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use coterie_base::lock::{Mutex, RwLock, place};
-use coterie_config::config::OutputBufferLimit;
+use coterie_config::OutputBufferLimit;
 use coterie_protocol::{Limits, ReplyWriter, RespVersion, Scanner};
 use smallvec::SmallVec;
 use tokio::sync::Notify;

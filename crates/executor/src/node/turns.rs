@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use coterie_base::lock::Mutex;
-use coterie_engine::engine::PlaceId;
+use coterie_engine::PlaceId;
 use tokio::sync::watch;
 
 /// Number of consecutive turns that a write waits for. Each takes a round trip, and on a busy key they never end.

@@ -1,6 +1,6 @@
 //! Decides which node is asked for history that a leader lacks, and when to give up. No I/O.
 
-use coterie_executor::executor::forward::leaders::Host;
+use coterie_executor::forward::leaders::Host;
 use coterie_order::Position;
 use coterie_protocol::PartitionId;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::EndpointError;
-use coterie_executor::executor::forward::leaders::{Carrier, Host, LeaderCall};
+use coterie_executor::forward::leaders::{Carrier, Host, LeaderCall};
 use coterie_executor::node::Node;
 use tokio::time::Instant;
 

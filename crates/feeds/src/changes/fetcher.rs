@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
-use coterie_executor::executor::forward::leaders::{Host, by_leader};
+use coterie_executor::forward::leaders::{Host, by_leader};
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use tokio::time::{Instant, timeout_at};

@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
-use coterie_store::store::Store;
-use coterie_store::store::effect::{
-    Effect, Effects, Timing, encode_database, encode_expiry, is_expiry,
-};
+use coterie_store::Store;
+use coterie_store::effect::{Effect, Effects, Timing, encode_database, encode_expiry, is_expiry};
 
 use super::{Copied, Cursor, Item, Mark, Scope, Section};
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use coterie_executor::node::Node;
 use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
-use coterie_store::store::effect::{Effect, Effects};
-use coterie_store::store::{AccessClock, Checksum, Store};
+use coterie_store::effect::{Effect, Effects};
+use coterie_store::{AccessClock, Checksum, Store};
 
 use super::{Batch, Cursor, Item, Scope, Start, start};
 

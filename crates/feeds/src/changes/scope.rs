@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::store::Store;
+use coterie_store::Store;
 use serde::{Deserialize, Serialize};
 
 use super::{Copied, Cursor};

@@ -11,8 +11,8 @@ use coterie_base::seams::watch;
 use coterie_executor::node::Node;
 use coterie_order::Position;
 use coterie_protocol::{PartitionId, Version};
-use coterie_store::store::Store;
-use coterie_store::store::effect::{Effect, Effects};
+use coterie_store::Store;
+use coterie_store::effect::{Effect, Effects};
 use tokio::time::{Instant, sleep};
 
 use super::fetcher::{Fetcher, Update};

@@ -1,6 +1,6 @@
 //! Names the module data and other state of a snapshot that a migration leaves behind.
 
-use coterie_store::rdb::file::{Item, NO_EVICT};
+use coterie_rdb::file::{Item, NO_EVICT};
 
 use super::definitions::DICTIONARIES;
 

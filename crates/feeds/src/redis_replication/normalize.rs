@@ -4,7 +4,7 @@
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{OwnedRequest, Request};
-use coterie_store::rdb::FIELD_EXPIRY_MAX;
+use coterie_rdb::FIELD_EXPIRY_MAX;
 
 /// The forms of changes to indexes that can be repeated. Definitions are copied later than the snapshot, and each master of
 /// a cluster tells of them. Suggestions are keys, and only lose the underscore.

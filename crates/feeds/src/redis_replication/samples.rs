@@ -1,6 +1,6 @@
 //! The commands of a source's time series that need more than being executed.
 
-use coterie_executor::executor::reply::{Reply, error_line};
+use coterie_executor::reply::{Reply, error_line};
 use coterie_protocol::{OwnedRequest, Request, frame};
 
 /// Returns whether a command may take its timestamp from the clock, since Redis passes it on without one.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_base::aside::aside;
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
-use coterie_executor::executor::{CommandError, working_memory};
+use coterie_executor::{CommandError, working_memory};
 use flate2::bufread::MultiGzDecoder;
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;

@@ -7,13 +7,13 @@ use std::task::{Context, Poll};
 use coterie_base::lock::Mutex;
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_config::acl::Account;
-use coterie_executor::executor::admission::permissions;
-use coterie_executor::executor::entry::is_about_connection;
-use coterie_executor::executor::reply::{Replies, Reply};
-use coterie_executor::executor::session::{Consistency, Session};
-use coterie_executor::executor::turns::share_wakeups;
-use coterie_executor::executor::{CommandError, Flags, Pipeline, execute, table};
+use coterie_executor::admission::permissions;
+use coterie_executor::entry::is_about_connection;
 use coterie_executor::node::Node;
+use coterie_executor::reply::{Replies, Reply};
+use coterie_executor::session::{Consistency, Session};
+use coterie_executor::turns::share_wakeups;
+use coterie_executor::{CommandError, Flags, Pipeline, execute, table};
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, RespVersion};
 use hyper::header::{AUTHORIZATION, HeaderValue};
@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use super::connection::Charge;
 use super::query::Query;
 use super::{ApiError, Connection, ErrorKind, console, cors, credentials};
-use crate::server::admission::{PROTECTED, is_denied};
+use crate::admission::{PROTECTED, is_denied};
 
 const FOREIGN_HOST: &str = "Without a password, the API answers only at an IP address, as localhost, or by the \
     'cluster-announce-hostname'. Use one of these, or set a password.";
@@ -397,14 +397,14 @@ impl Drop for Execution<'_> {
 
 #[cfg(test)]
 mod tests {
-    use coterie_commands::commands::known_commands;
-    use coterie_config::config::Config;
+    use coterie_commands::known_commands;
+    use coterie_config::Config;
     use coterie_executor::node::ports::PortKind;
     use tokio_util::sync::CancellationToken;
     use tokio_util::task::TaskTracker;
 
     use super::*;
-    use crate::server::admission::{Arrival, Registered};
+    use crate::admission::{Arrival, Registered};
 
     #[test]
     fn protected_mode_refuses_other_machines_while_there_is_no_password() {

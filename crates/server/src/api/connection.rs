@@ -9,15 +9,15 @@ use bytes::Bytes;
 use coterie_base::lock::Mutex;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_config::acl::Account;
-use coterie_executor::executor::session::Session;
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
+use coterie_executor::session::Session;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::credentials::Login;
 use super::{ApiError, ErrorKind};
-use crate::server::admission::{Arrival, Registered};
+use crate::admission::{Arrival, Registered};
 
 /// Maximum number of concurrent HTTP/2 streams.
 pub const STREAMS_MAX: u32 = 512;

@@ -4,18 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use coterie_config::acl::Account;
-use coterie_executor::executor::spec::{Categories, CommandSpec};
-use coterie_executor::executor::{Flags, table};
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
 use coterie_executor::node::ports::PortKind;
+use coterie_executor::spec::{Categories, CommandSpec};
+use coterie_executor::{Flags, table};
 use coterie_protocol::{OwnedRequest, Request};
 use tokio::io::DuplexStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{ApiError, Caller, Connection, ErrorKind, port};
-use crate::server::admission::{Arrival, Registered};
+use crate::admission::{Arrival, Registered};
 
 /// The console's own search for hot keys, which ends by itself.
 const BRIEF_PROFILE: &str = "HOTKEYS START METRICS 2 CPU NET COUNT 20 DURATION 5";

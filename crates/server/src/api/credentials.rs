@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_config::acl::{Account, DEFAULT_USER, User};
-use coterie_executor::executor::admission::permissions;
+use coterie_executor::admission::permissions;
 use coterie_protocol::OwnedRequest;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::http::request::Parts;

@@ -1,7 +1,7 @@
 //! The reason why a request has failed, with its HTTP status and its problem document (RFC 9457).
 
-use coterie_executor::executor::reply::error_line;
-use coterie_executor::executor::{CommandError, reply_limit};
+use coterie_executor::reply::error_line;
+use coterie_executor::{CommandError, reply_limit};
 use hyper::StatusCode;
 use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 

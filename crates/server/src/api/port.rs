@@ -23,9 +23,9 @@ use tokio_util::task::TaskTracker;
 use super::connection::STREAMS_MAX;
 use super::wire::{LINGER, Stream, Wire};
 use super::{ApiError, Connection, dispatch};
-use crate::server::admission::{Arrival, Registered};
-use crate::server::encrypted::Encryption;
-use crate::server::{Server, StartError};
+use crate::admission::{Arrival, Registered};
+use crate::encrypted::Encryption;
+use crate::{Server, StartError};
 
 /// Largest head of a request.
 const HEAD_BYTES_MAX: u32 = 64 * 1024;

@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use coterie_executor::executor::session::Session;
 use coterie_executor::node::clients::Client;
+use coterie_executor::session::Session;
 use coterie_protocol::OwnedRequest;
 use futures_util::{Stream, stream};
 use tokio::sync::mpsc;
 
 use super::connection::{InProgress, Waiting};
 use super::{ApiError, Caller, ErrorKind};
-use crate::server::admission::Registered;
+use crate::admission::Registered;
 
 /// The client of one stream.
 pub struct Listener {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coterie_cluster::topology::{RecoveryPlan, Remains, Survivors, Topology};
 use coterie_cluster::transport::endpoint::Endpoint;
 use coterie_cluster::transport::{CallId, Handler, Inbound, Service, Transport};
-use coterie_config::config::Config;
+use coterie_config::Config;
 use coterie_config::tls::Certificates;
 use coterie_protocol::{NodeId, Partitions};
 use futures_util::future::join_all;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coterie_base::aside::aside;
 use coterie_cluster::topology::{RecoveryPlan, Topology};
 use coterie_disk::wal::durable::{self, Readers};
-use coterie_engine::engine::Engine;
+use coterie_engine::Engine;
 use coterie_order::Position;
 use coterie_protocol::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};

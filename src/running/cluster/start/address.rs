@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
 use coterie_cluster::topology::Description;
-use coterie_config::config::{Config, doors};
+use coterie_config::{Config, doors};
 use coterie_executor::node::cluster_view;
 
 use super::{ClusterError, internal_bind, internal_doors};

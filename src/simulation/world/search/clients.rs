@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
 use coterie_base::seams::random_range;
-use coterie_executor::executor::{Pipeline, execute};
 use coterie_executor::node::Node;
 use coterie_executor::node::indexes::{Catalog, StoredIndex};
+use coterie_executor::{Pipeline, execute};
 use coterie_protocol::{DatabaseId, OwnedRequest};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::OwnedFrame;

@@ -11,8 +11,7 @@ use coterie_base::seams::random_range;
 use coterie_executor::node::Node;
 use coterie_executor::node::distributed::Breakpoint;
 use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
-use coterie_indexes::indexes;
-use coterie_replication::replication::Task;
+use coterie_replication::Task;
 
 use super::layouts::Layouts;
 use super::workload::Workload;
@@ -26,14 +25,14 @@ impl World {
     /// Gives an index to a cluster that has not run yet.
     pub(super) fn create_index(&mut self, source: Source, is_single: bool) -> Clients {
         tracing::info!(?source);
-        coterie_commands::commands::module_values::register_types();
+        coterie_commands::module_values::register_types();
         for machine in &mut self.machines {
             machine.config.databases = u32::from(DATABASE.0) + 1;
             machine.on_start.push(Box::new(move |process| {
-                indexes::attach(&process.node);
+                coterie_indexes::attach(&process.node);
                 let metadata = SearchMetadata::new(source.catalog(), Lexicon::default());
                 process.node.put_search_metadata(metadata);
-                tokio::spawn(indexes::keep_indexing(process.node.clone()));
+                tokio::spawn(coterie_indexes::keep_indexing(process.node.clone()));
             }));
         }
         let model = Arc::default();

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use coterie_engine::engine::backup::Change;
+use coterie_engine::backup::Change;
 
 use super::chain::{Chain, Contents, Resources, Until, each_partition};
 use super::error::BackupError;

@@ -4,12 +4,10 @@ use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use clap::Args;
-use coterie_engine::engine::backup::{
-    ConsistentCut, HistoryError, Rebuilt, Trace, UNFINISHED_RESTORE,
-};
+use coterie_engine::backup::{ConsistentCut, HistoryError, Rebuilt, Trace, UNFINISHED_RESTORE};
 use coterie_executor::node::usable_memory;
 use coterie_protocol::DatabaseId;
-use coterie_store::store::{Checksum, Entry};
+use coterie_store::{Checksum, Entry};
 
 use super::encryption::Key;
 use super::error::{BackupError, MALFORMED};
@@ -358,7 +356,7 @@ pub fn checksum_of(
     entry: &Entry,
     at_ms: u64,
 ) -> Result<Option<Checksum>, BackupError> {
-    Checksum::of_copy(database, entry, at_ms).map_err(BackupError::Temporary)
+    coterie_rdb::checksum_of_copy(database, entry, at_ms).map_err(BackupError::Temporary)
 }
 
 fn not_replayed(path: &Path, error: HistoryError) -> BackupError {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use coterie_config::config::Config;
-use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_config::Config;
+use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_protocol::{DatabaseId, Frame, PartitionId, Partitions};
-use coterie_store::rdb::{self, Payloads, file::Key};
-use coterie_store::store::Entry;
+use coterie_rdb::Payloads;
+use coterie_rdb::file::Key;
+use coterie_store::Entry;
 
 use super::error::BackupError;
 use super::leaders::{Leaders, is_passing};
@@ -105,9 +106,9 @@ impl Dumped {
 
 fn encode_string(text: &[u8]) -> Vec<u8> {
     let mut value = vec![0];
-    rdb::put_number(text.len() as u64, &mut value);
+    coterie_rdb::put_number(text.len() as u64, &mut value);
     value.extend_from_slice(text);
-    rdb::sign(value)
+    coterie_rdb::sign(value)
 }
 
 type Place = (PartitionId, DatabaseId);
@@ -357,10 +358,11 @@ impl Destination {
         part_bytes: usize,
         progress: &mut Progress,
     ) -> Result<(), BackupError> {
-        let parts: &mut dyn Iterator<Item = _> = match rdb::split_collection(entry, part_bytes) {
-            Some(parts) => &mut parts.into_iter().map(Ok),
-            None => &mut Payloads::of(entry, part_bytes),
-        };
+        let parts: &mut dyn Iterator<Item = _> =
+            match coterie_rdb::split_collection(entry, part_bytes) {
+                Some(parts) => &mut parts.into_iter().map(Ok),
+                None => &mut Payloads::of(entry, part_bytes),
+            };
         for part in parts {
             let (index, payload) = part.map_err(BackupError::Temporary)?;
             progress.add_bytes(payload.len());

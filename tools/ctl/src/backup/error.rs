@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_engine::backup::UNFINISHED_RESTORE;
 
 use super::bucket::BucketError;
 use super::encryption::KeyError;

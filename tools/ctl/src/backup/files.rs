@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
-use coterie_engine::engine::backup::whole_items;
+use coterie_engine::backup::whole_items;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

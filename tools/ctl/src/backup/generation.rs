@@ -12,7 +12,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use coterie_engine::engine::backup::{Position, TransactionRecord};
+use coterie_engine::backup::{Position, TransactionRecord};
 use coterie_executor::node::indexes::SearchMetadata;
 use coterie_executor::node::metadata_history::History;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_engine::engine::backup::{Change, Position, align_times};
+use coterie_engine::backup::{Change, Position, align_times};
 use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
-use coterie_engine::engine::backup::TransactionRecord;
+use coterie_engine::backup::TransactionRecord;
 
 use super::bridge::add_bridges;
 use super::bucket::Problem;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coterie_executor::node::indexes::SearchMetadata;
 use coterie_executor::node::metadata_history::{History, Item};
-use coterie_store::rdb::functions;
+use coterie_rdb::functions;
 
 use super::chain::Chain;
 use super::error::{BackupError, MALFORMED};

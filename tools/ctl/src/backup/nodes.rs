@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use coterie_engine::engine::backup::Unaligned;
+use coterie_engine::backup::Unaligned;
 use coterie_protocol::{Frame, Partitions};
 
 use super::error::BackupError;

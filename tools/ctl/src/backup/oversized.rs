@@ -1,8 +1,7 @@
 //! Finds the values that a restore could not write, since it has to send them in one request.
 
 use coterie_protocol::DatabaseId;
-use coterie_store::rdb;
-use coterie_store::store::{Entry, Kind};
+use coterie_store::{Entry, Kind};
 
 use super::nodes::Node;
 use super::policies::{self, Policy};
@@ -38,7 +37,7 @@ impl LargeValue {
 /// Returns whether nodes like these may refuse any of the values, and names those.
 pub fn warn(mut values: Vec<LargeValue>, policies: &[Policy], nodes: &[Node]) -> bool {
     let limits = nodes.iter().map(|it| it.state.request_bytes);
-    let limit = limits.fold(rdb::BYTES_MAX as u64, u64::min);
+    let limit = limits.fold(coterie_rdb::BYTES_MAX as u64, u64::min);
     values.retain(|it| it.bytes > limit && policies::merges(policies, it.database));
     for value in &values {
         eprintln!(

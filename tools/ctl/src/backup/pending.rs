@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Seek, Write};
 use std::path::Path;
 
-use coterie_engine::engine::backup::Change;
+use coterie_engine::backup::Change;
 
 use super::error::BackupError;
 use super::files::read_chunks;

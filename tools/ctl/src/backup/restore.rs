@@ -1,8 +1,8 @@
 //! Writes a backup into an empty cluster of any size, and compares the two.
 
-use coterie_engine::engine::backup::ConsistentCut;
+use coterie_engine::backup::ConsistentCut;
 use coterie_protocol::PartitionId;
-use coterie_store::store::Checksum;
+use coterie_store::Checksum;
 
 use super::chain::{Chain, checksum_of, each_partition, visit};
 use super::destination::{Destination, Found};

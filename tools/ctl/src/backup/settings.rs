@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_config::config::Config;
+use coterie_config::Config;
 
 use super::destination::Destination;
 use super::error::BackupError;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use coterie_engine::engine::backup::{Change, SNAPSHOT_FAILED, TransactionRecord};
+use coterie_engine::backup::{Change, SNAPSHOT_FAILED, TransactionRecord};
 
 use super::error::BackupError;
 use super::files::Spool;

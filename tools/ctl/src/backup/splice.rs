@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_engine::engine::backup::{Change, Position};
+use coterie_engine::backup::{Change, Position};
 use coterie_protocol::Version;
 
 /// Where the item of a change is stored.

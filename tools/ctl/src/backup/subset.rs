@@ -5,10 +5,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::UNIX_EPOCH;
 
 use clap::Args;
-use coterie_engine::engine::backup::ConsistentCut;
+use coterie_engine::backup::ConsistentCut;
 use coterie_protocol::DatabaseId;
 use coterie_series::Series;
-use coterie_store::store::Entry;
+use coterie_store::Entry;
 
 use super::chain::{Chain, each_partition, visit};
 use super::destination::{Destination, LIVE_PART_BYTES};

@@ -2,9 +2,8 @@
 
 use coterie_base::clock::Clock;
 use coterie_protocol::Frame;
-use coterie_store::rdb::{self, Value};
-use coterie_store::store::hyperloglog;
-use coterie_store::store::{Attribute, GroupState, Kind, PendingState, StreamMark};
+use coterie_rdb::Value;
+use coterie_store::{Attribute, GroupState, Kind, PendingState, StreamMark, hyperloglog};
 use sha2::{Digest, Sha256};
 
 use super::CompareError;
@@ -98,18 +97,18 @@ fn time(answer: &Frame) -> Option<u64> {
 type Dumped = Result<Value, Vec<u8>>;
 
 fn decoded(dump: Vec<u8>) -> Dumped {
-    let Ok((bytes, dialect)) = rdb::verified(&dump) else {
+    let Ok((bytes, dialect)) = coterie_rdb::verified(&dump) else {
         return Err(dump);
     };
-    match rdb::decode_any((bytes, dialect)) {
-        Ok(rdb::AnyValue::Core(value)) => Ok(value),
+    match coterie_rdb::decode_any((bytes, dialect)) {
+        Ok(coterie_rdb::AnyValue::Core(value)) => Ok(value),
         // Two servers may spell and compress the same document differently.
-        Ok(rdb::AnyValue::Module(value)) => Err(value.encoded()),
+        Ok(coterie_rdb::AnyValue::Module(value)) => Err(value.encoded()),
         Err(_) => Err(bytes.to_vec()),
     }
 }
 
-fn fields_of(value: &mut Option<Dumped>) -> Option<&mut rdb::Elements> {
+fn fields_of(value: &mut Option<Dumped>) -> Option<&mut coterie_rdb::Elements> {
     match value {
         Some(Ok(Value::Elements {
             kind: Kind::Hash,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use coterie_protocol::{Frame, Slot};
-use coterie_store::rdb::functions;
+use coterie_rdb::functions;
 
 use super::CompareError;
 use crate::backup::nodes::PAUSE;

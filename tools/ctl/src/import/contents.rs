@@ -9,13 +9,13 @@ use std::thread;
 use coterie_commands::import::{
     Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside,
 };
-use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::node::Node;
 use coterie_executor::node::indexes::SearchMetadata;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::rdb::file::{Item, Key};
-use coterie_store::rdb::{AnyValue, Value};
-use coterie_store::store::{Entry, Kind};
+use coterie_rdb::file::{Item, Key};
+use coterie_rdb::{AnyValue, Value};
+use coterie_store::{Entry, Kind};
 use tempfile::TempDir;
 
 use super::Failure;

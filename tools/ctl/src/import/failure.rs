@@ -3,7 +3,7 @@
 use std::io;
 
 use coterie_commands::import::ImportError;
-use coterie_engine::engine::backup::UNFINISHED_RESTORE;
+use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_feeds::redis_replication::definitions::PERMISSIONS;
 
 use crate::backup::BackupError;

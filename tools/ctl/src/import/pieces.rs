@@ -1,7 +1,7 @@
 //! Sends an RDB file to a single server in pieces, which is several times faster than a `RESTORE` for each key.
 
 use coterie_protocol::PartitionId;
-use coterie_store::rdb::file::{Key, Piece};
+use coterie_rdb::file::{Key, Piece};
 
 use crate::backup::BackupError;
 use crate::backup::leaders::Leaders;

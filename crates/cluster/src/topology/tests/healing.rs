@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 use coterie_protocol::{ClusterId, DatabaseId, NodeId};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;

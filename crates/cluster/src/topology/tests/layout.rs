@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 use proptest::prelude::*;
 

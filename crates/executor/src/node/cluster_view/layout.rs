@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coterie_config::config::Layout;
+use coterie_config::Layout;
 use coterie_protocol::{NodeId, PartitionId};
 
 use super::{ClusterView, Liveness};

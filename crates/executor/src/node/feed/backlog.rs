@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_u64;
-use coterie_store::rdb::export::Format;
-use coterie_store::store::tap::{Told, put_argument};
+use coterie_rdb::export::Format;
+use coterie_store::tap::{Told, put_argument};
 
 use super::{Module, Replica};
 

@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
 use coterie_base::seams::watch;
-use coterie_store::rdb::StreamFormat;
-use coterie_store::rdb::export::Format;
-use coterie_store::rdb::tap::AmbiguousStreams;
+use coterie_rdb::StreamFormat;
+use coterie_rdb::export::Format;
+use coterie_rdb::tap::AmbiguousStreams;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
@@ -124,8 +124,8 @@ pub struct Begun {
     /// The offset from which the stream has the changes that the copy lacks.
     pub offset: u64,
     /// The nodes that have its keys; `None` for this one.
-    pub leaders: Vec<Option<Arc<coterie_replication::replication::Peer>>>,
-    pub libraries: Arc<coterie_lua::lua::functions::Libraries>,
+    pub leaders: Vec<Option<Arc<coterie_replication::Peer>>>,
+    pub libraries: Arc<coterie_lua::functions::Libraries>,
 }
 
 #[derive(Default)]

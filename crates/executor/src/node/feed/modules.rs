@@ -3,7 +3,7 @@
 //! A *probe* asks for three acknowledgements, the second in a transaction with a command of the module. A replica that does
 //! not know the command discards the transaction, and so acknowledges the first and third offsets with none between.
 
-use coterie_store::rdb::{module_type, module_version};
+use coterie_rdb::{module_type, module_version};
 
 use super::{Chunk, Writer};
 

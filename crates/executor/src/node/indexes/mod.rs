@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use coterie_protocol::DatabaseId;
-use coterie_store::store::marks::Subscription;
+use coterie_store::marks::Subscription;
 
 use super::Node;
 pub use catalog::{Catalog, IndexName, StoredIndex};

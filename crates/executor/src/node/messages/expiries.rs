@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
-use coterie_store::store::{Discards, Half};
+use coterie_store::{Discards, Half};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Events that are not below a watermark may take this many times the room of [`Events::KEPT`].

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::events::EventClasses;
-use coterie_engine::engine::{Notice, Report, Role};
+use coterie_engine::{Notice, Report, Role};
 use coterie_order::Term;
 use coterie_protocol::PartitionId;
-use coterie_replication::replication::peers::NodeSet;
-use coterie_replication::replication::{Barrier, Replication};
-use coterie_store::store::{Departure, Discards, ExpiryDetail, Half};
+use coterie_replication::peers::NodeSet;
+use coterie_replication::{Barrier, Replication};
+use coterie_store::{Departure, Discards, ExpiryDetail, Half};
 
 use super::TURN_BYTES;
 use super::expiries::{Events, Recent, Source};

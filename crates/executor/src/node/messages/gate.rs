@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use coterie_engine::engine::{Basis, Notice, Report, Role};
-use coterie_replication::replication::routes::is_available;
-use coterie_replication::replication::{Barrier, Replication};
+use coterie_engine::{Basis, Notice, Report, Role};
+use coterie_replication::routes::is_available;
+use coterie_replication::{Barrier, Replication};
 use tokio::time::Instant;
 
 use crate::node::Node;

@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use coterie_base::lock::{Mutex, place};
-use coterie_engine::engine::{Notice, Report};
+use coterie_engine::{Notice, Report};
 use coterie_protocol::internal::delivery::Fence;
-use coterie_replication::replication::Barrier;
-use coterie_replication::replication::peers::NodeSet;
+use coterie_replication::Barrier;
+use coterie_replication::peers::NodeSet;
 use tokio::sync::Notify;
 
 use super::Node;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::lock::Mutex;
-use coterie_engine::engine::{Notice, Transaction};
+use coterie_engine::{Notice, Transaction};
 use tokio::sync::Notify;
 
 use super::until;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use coterie_base::events::EventClasses;
 use coterie_protocol::internal::delivery::{DeliveryFrame, Fence, PartitionWatermark};
 use coterie_protocol::{DatabaseId, NodeId};
-use coterie_replication::replication::Replication;
-use coterie_store::store::Half;
+use coterie_replication::Replication;
+use coterie_store::Half;
 use tokio::task::yield_now;
 
 use super::expiries::{BURST_FACTOR, Events, Source, Watermark, trim};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use coterie_cluster::topology::Topology;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_config::Config;
 use coterie_config::acl::{Dialect, User};
-use coterie_config::config::Config;
-use coterie_lua::lua::functions::Libraries;
+use coterie_lua::functions::Libraries;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Item;

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use coterie_cluster::transport::{Link, Service};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::envelope::{Envelope, Leg};
-use coterie_replication::replication::peers::NodeSet;
-use coterie_replication::replication::{Peer, Replication};
+use coterie_replication::peers::NodeSet;
+use coterie_replication::{Peer, Replication};
 
 /// How long frames are kept: several times as long as it takes to notice a cut.
 const KEPT_FOR: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::delivery::{Count, DeliveryFrame};
 use coterie_protocol::text::glob::{self, Case};
-use coterie_replication::replication::peers::NodeSet;
+use coterie_replication::peers::NodeSet;
 
 use super::Topic;
 use crate::node::Node;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::delivery::{DeliveryFrame, Fence};
-use coterie_replication::replication::peers::{NodeSet, OWN};
-use coterie_replication::replication::{Peer, Replication};
+use coterie_replication::peers::{NodeSet, OWN};
+use coterie_replication::{Peer, Replication};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 

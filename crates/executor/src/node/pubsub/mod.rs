@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, RwLock, place};
-use coterie_config::config::OutputBufferLimit;
+use coterie_config::OutputBufferLimit;
 use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::{ReplyWriter, RespVersion};
 use xxhash_rust::xxh3::xxh3_64;

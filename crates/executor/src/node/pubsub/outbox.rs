@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coterie_base::lock::Mutex;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation, SMALL_BYTES};
-use coterie_config::config::OutputBufferLimit;
+use coterie_config::OutputBufferLimit;
 use coterie_protocol::RespVersion;
 
 use crate::node::reply_memory::counted_bytes;

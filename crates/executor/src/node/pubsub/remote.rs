@@ -19,8 +19,8 @@ use coterie_protocol::NodeId;
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::envelope::{Envelope, Leg};
 use coterie_protocol::internal::pubsub::{Interest, PubSubFrame};
-use coterie_replication::replication::peers::NodeSet;
-use coterie_replication::replication::{Peer, Replication};
+use coterie_replication::peers::NodeSet;
+use coterie_replication::{Peer, Replication};
 
 use super::detours::{Arrivals, Detours, Receivers, pass_on};
 use super::directory::{Counts, OwnCounts};

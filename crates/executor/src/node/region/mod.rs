@@ -13,8 +13,8 @@ pub use state::{Fork, LINK_USER, Link, Region, Rewind, Role};
 
 use coterie_base::lock::Mutex;
 use coterie_base::seams::watch;
+use coterie_config::Address;
 use coterie_config::acl::{Account, Acl, PasswordHash, User};
-use coterie_config::config::Address;
 
 /// The permissions of [`LINK_USER`].
 const RULES: &[u8] = b"on ~* +coterie.region|peer +coterie.regionlink";

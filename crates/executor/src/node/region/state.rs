@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coterie_config::config::Address;
+use coterie_config::Address;
 use serde::{Deserialize, Serialize};
 
 /// The user as which each side logs in at the other. It is in no ACL, so no change of users breaks a link.

@@ -1,6 +1,6 @@
 //! The transitions between roles, without I/O or clock. Any step may be repeated, or arrive late.
 
-use coterie_config::config::Address;
+use coterie_config::Address;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 

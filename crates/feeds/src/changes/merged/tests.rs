@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_base::databases::Databases;
-use coterie_engine::engine::{EngineOptions, ExpiryCycle};
+use coterie_engine::{EngineOptions, ExpiryCycle};
 use coterie_order::Term;
 use coterie_protocol::Actor;
-use coterie_store::store::effect::{Effects, StringEncoding};
+use coterie_store::effect::{Effects, StringEncoding};
 
 use super::*;
 

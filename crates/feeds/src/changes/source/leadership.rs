@@ -8,8 +8,8 @@ use coterie_disk::wal::LogOffset;
 use coterie_executor::node::Node;
 use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
-use coterie_replication::replication::Barrier;
-use coterie_replication::replication::ordered::Leader;
+use coterie_replication::Barrier;
+use coterie_replication::ordered::Leader;
 use tokio::time::Instant;
 
 use crate::changes::ChangesError::{self, Unavailable};

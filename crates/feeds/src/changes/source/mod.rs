@@ -12,7 +12,7 @@ use coterie_base::aside::aside;
 use coterie_base::clock::now_ns;
 use coterie_base::lock::Mutex;
 use coterie_cluster::transport::endpoint::Endpoints;
-use coterie_engine::engine::Engine;
+use coterie_engine::Engine;
 use coterie_executor::node::Node;
 use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;

@@ -4,14 +4,12 @@ use std::sync::Arc;
 
 use coterie_base::seams::batch_limit;
 use coterie_disk::wal::LogOffset;
-use coterie_engine::engine::Engine;
-use coterie_engine::engine::changes::{
-    ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing,
-};
+use coterie_engine::Engine;
+use coterie_engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing};
 use coterie_order::Position;
 use coterie_protocol::PartitionId;
-use coterie_store::store::PartitionGuard;
-use coterie_store::store::effect::Timing;
+use coterie_store::PartitionGuard;
+use coterie_store::effect::Timing;
 
 use super::snapshot::Snapshots;
 use crate::changes::filter::Filter;

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use coterie_disk::wal::LogOffset;
-use coterie_engine::engine::Engine;
-use coterie_engine::engine::chunks::Chunk;
-use coterie_engine::engine::deferred::OnDamage;
+use coterie_engine::Engine;
+use coterie_engine::chunks::Chunk;
+use coterie_engine::deferred::OnDamage;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::store::{Half, PartitionGuard};
+use coterie_store::{Half, PartitionGuard};
 
 use crate::changes::filter::Filter;
 use crate::changes::{ChangesError, Copied, Item, Keys, Scope};

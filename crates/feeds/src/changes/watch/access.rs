@@ -2,11 +2,11 @@
 
 use coterie_config::acl::log::Context;
 use coterie_config::acl::{Access, Denied, Selector};
-use coterie_executor::executor::admission::access::Checked;
-use coterie_executor::executor::admission::permissions::{admit_again, note};
-use coterie_executor::executor::session::Session;
-use coterie_executor::executor::{CommandError, CommandResult, table};
+use coterie_executor::admission::access::Checked;
+use coterie_executor::admission::permissions::{admit_again, note};
 use coterie_executor::node::Node;
+use coterie_executor::session::Session;
+use coterie_executor::{CommandError, CommandResult, table};
 use coterie_protocol::OwnedRequest;
 
 use super::Selection;

@@ -3,10 +3,10 @@
 use coterie_base::seams::plant;
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::watch::{Event, EventType, Field, Value};
-use coterie_store::store::effect::Effect;
-use coterie_store::store::module::{Change, Tag};
-use coterie_store::store::siblings::{stamp_bytes, stamp_of};
-use coterie_store::store::{
+use coterie_store::effect::Effect;
+use coterie_store::module::{Change, Tag};
+use coterie_store::siblings::{stamp_bytes, stamp_of};
+use coterie_store::{
     Attribute, BlockView, ConsumerState, GroupState, Kind, PendingState, Score, StreamId,
     StreamMark, decode_fields,
 };

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use coterie_protocol::watch::{Event, EventType, Field};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};
-use coterie_store::store::effect::{Effects, is_expiry};
+use coterie_store::effect::{Effects, is_expiry};
 
 use super::access::Readable;
 use super::effects::translate;

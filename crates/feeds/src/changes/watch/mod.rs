@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use coterie_base::aside::aside;
 use coterie_config::acl::Account;
-use coterie_executor::executor::CommandError;
+use coterie_executor::CommandError;
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::{Charge, Client};
 use coterie_protocol::DatabaseId;

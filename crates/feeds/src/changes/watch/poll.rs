@@ -4,9 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::executor::{CommandError, CommandResult};
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
+use coterie_executor::{CommandError, CommandResult};
 use coterie_protocol::watch::Page;
 use futures_util::FutureExt as _;
 

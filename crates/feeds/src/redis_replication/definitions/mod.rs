@@ -5,7 +5,7 @@ mod vectors;
 use coterie_executor::node::indexes::{Groups, IndexName, Lexicon};
 use coterie_protocol::remote::Reply;
 use coterie_protocol::{DatabaseId, Request};
-use coterie_store::rdb::{BYTES_MAX, DecodeError, Reader};
+use coterie_rdb::{BYTES_MAX, DecodeError, Reader};
 
 use super::inbound::trouble::shown;
 

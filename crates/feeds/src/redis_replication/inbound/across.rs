@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::executor::spec::{Categories, CommandSpec};
-use coterie_executor::executor::{Call, CommandResult};
+use coterie_executor::spec::{Categories, CommandSpec};
+use coterie_executor::{Call, CommandResult};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, Request, frame};
-use coterie_store::rdb;
 
 use super::WHOLE;
 use super::apply::{Applier, Repeat};
@@ -25,7 +24,7 @@ pub fn whole(call: &mut Call<'_, '_>) -> CommandResult {
             call.reply.array(2);
             call.reply
                 .bulk(entry.expire_at().unwrap_or(0).to_string().as_bytes());
-            call.reply.bulk(&rdb::encode_exact(entry));
+            call.reply.bulk(&coterie_rdb::encode_exact(entry));
         }
     }
     Ok(())

@@ -5,13 +5,13 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::executor::forward::time_limit::tolerance;
-use coterie_executor::executor::reply::{Replies, Status};
-use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
-use coterie_executor::executor::{Pipeline, cold, execute, execute_one, table};
+use coterie_executor::forward::time_limit::tolerance;
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
+use coterie_executor::reply::{Replies, Status};
+use coterie_executor::session::{Origin, Session};
+use coterie_executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};
+use coterie_executor::{Pipeline, cold, execute, execute_one, table};
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use tokio::sync::watch;

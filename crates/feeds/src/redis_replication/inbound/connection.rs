@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use coterie_base::aside::try_aside;
-use coterie_config::config::{Address, Config};
 use coterie_config::tls::{Failure, named_side, tool_side};
+use coterie_config::{Address, Config};
 use coterie_executor::node::Node;
 use coterie_protocol::remote::{self, Reply};
 use rustls::pki_types::ServerName;

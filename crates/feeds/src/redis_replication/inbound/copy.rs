@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf, BytesMut};
 use coterie_base::aside::aside;
-use coterie_executor::executor::CommandResult;
+use coterie_executor::CommandResult;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
-use coterie_store::rdb::file::{FileReader, Item, Key};
+use coterie_rdb::file::{FileReader, Item, Key};
 
 use super::apply::known_database;
 use super::connection::skip_newlines;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_config::config::Address;
+use coterie_config::Address;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::Slot;

@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::now_ns;
 use coterie_cluster::topology::{Topic, joins_others};
-use coterie_config::config::{Address, Config};
+use coterie_config::{Address, Config};
 use coterie_disk::wal::durable::{self, Readers};
-use coterie_executor::executor::{CommandError, CommandResult, consensus};
 use coterie_executor::node::Node;
 use coterie_executor::node::agreed_value::{AgreedValue, Importance};
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_executor::node::following::{Plan, Progress, Stage};
+use coterie_executor::{CommandError, CommandResult, consensus};
 
 /// Name of the file which shows that a standalone server was promoted. A cluster has an entry without a plan instead.
 const PROMOTED: &str = "promoted";

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use coterie_executor::executor::reply::Status;
+use coterie_executor::reply::Status;
 
 /// A command that was executed.
 pub(super) struct Tried<'k> {
@@ -38,7 +38,7 @@ pub(super) fn redo(tried: &[Tried<'_>]) -> Option<Vec<usize>> {
 
 #[cfg(test)]
 mod tests {
-    use coterie_executor::executor::reply::Refusal;
+    use coterie_executor::reply::Refusal;
 
     use super::Status::{Applied, Unknown};
     use super::*;

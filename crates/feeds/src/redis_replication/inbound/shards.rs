@@ -1,6 +1,6 @@
 //! Reads the masters of a Redis Cluster and their slots from the text of `CLUSTER NODES`.
 
-use coterie_config::config::Address;
+use coterie_config::Address;
 
 /// Runs of slots, each from its first to its last, in ascending order.
 pub(super) type Slots = Vec<(u16, u16)>;

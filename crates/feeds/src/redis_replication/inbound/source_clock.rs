@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_config::config::Address;
+use coterie_config::Address;
 use coterie_executor::node::Node;
 use tokio::sync::Notify;
 

@@ -4,7 +4,7 @@ use bytes::{Buf, BytesMut};
 use coterie_executor::node::feed::Module;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Limits, OwnedRequest, Scanner};
-use coterie_store::rdb::BYTES_MAX;
+use coterie_rdb::BYTES_MAX;
 
 use super::source_clock::SourceClock;
 use super::trouble::Trouble;

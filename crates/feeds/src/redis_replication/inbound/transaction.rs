@@ -1,10 +1,10 @@
 //! Packs a transaction of the source into one request, which takes effect as a whole.
 
-use coterie_executor::executor::reply::{Reply, Status};
-use coterie_executor::executor::session::multi::{UNIT, commands_of_unit};
-use coterie_executor::executor::spec::{CommandSpec, Handler};
-use coterie_executor::executor::table;
 use coterie_executor::node::Node;
+use coterie_executor::reply::{Reply, Status};
+use coterie_executor::session::multi::{UNIT, commands_of_unit};
+use coterie_executor::spec::{CommandSpec, Handler};
+use coterie_executor::table;
 use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request, frame};
 

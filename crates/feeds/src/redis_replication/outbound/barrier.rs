@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::executor::CommandError;
+use coterie_executor::CommandError;
 use coterie_executor::node::Node;
 use coterie_executor::node::feed::{Feed, Module, Replica};
 use coterie_executor::node::pause::PauseMode;

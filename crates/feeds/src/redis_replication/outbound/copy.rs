@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::aside::try_aside;
-use coterie_engine::engine::backup::SNAPSHOT_FAILED;
+use coterie_engine::backup::SNAPSHOT_FAILED;
 use coterie_executor::node::feed::{Begun, Module};
-use coterie_store::rdb::export::{Envelope, Format, Tally};
-use coterie_store::rdb::requirement::{Requirement, STREAM};
-use coterie_store::rdb::tap::AmbiguousStreams;
+use coterie_rdb::export::{Envelope, Format, Tally};
+use coterie_rdb::requirement::{Requirement, STREAM};
+use coterie_rdb::tap::AmbiguousStreams;
 use tokio::time::Instant;
 
 use super::FeedError;

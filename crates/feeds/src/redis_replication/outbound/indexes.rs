@@ -3,7 +3,7 @@
 use coterie_executor::node::feed::{Audience, Chunk, Replica, Writer};
 use coterie_executor::node::indexes::{Catalog, IndexName, Lexicon, SearchMetadata, StoredIndex};
 use coterie_protocol::DatabaseId;
-use coterie_store::rdb::export::Format;
+use coterie_rdb::export::Format;
 
 use crate::redis_replication::inbound::trouble::shown;
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, encode, released};
-use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
+use coterie_executor::forward::leaders::{Carrier, LeaderCall};
 use coterie_executor::node::Node;
-use coterie_replication::replication::Peer;
-use coterie_store::rdb::export::Tally;
-use coterie_store::rdb::requirement::Requirement;
+use coterie_rdb::export::Tally;
+use coterie_rdb::requirement::Requirement;
+use coterie_replication::Peer;
 
 use super::FeedError;
 use super::source::{self, Answer, Ask, SourceError};

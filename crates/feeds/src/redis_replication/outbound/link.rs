@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_executor::executor::session::replica::Wanted;
 use coterie_executor::node::Node;
 use coterie_executor::node::clients::Client;
 use coterie_executor::node::feed::{Begun, Feed, Replica, Wish};
-use coterie_store::rdb::StreamFormat;
-use coterie_store::rdb::export::{Format, Tally};
-use coterie_store::rdb::tap::AmbiguousStreams;
+use coterie_executor::session::replica::Wanted;
+use coterie_rdb::StreamFormat;
+use coterie_rdb::export::{Format, Tally};
+use coterie_rdb::tap::AmbiguousStreams;
 use tokio::sync::{mpsc, oneshot};
 
 use super::source::{Ask, CopyPlan};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use coterie_executor::node::Node;
 use coterie_executor::node::feed::{Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer};
 use coterie_executor::node::indexes::SearchMetadata;
-use coterie_lua::lua::functions::Libraries;
-use coterie_store::rdb::export::Format;
+use coterie_lua::functions::Libraries;
+use coterie_rdb::export::Format;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -189,7 +189,7 @@ impl Pump {
         }
         let libraries = node.functions.libraries();
         if !Arc::ptr_eq(&libraries, &self.libraries) {
-            let payload = coterie_store::rdb::functions::encode(libraries.codes());
+            let payload = coterie_rdb::functions::encode(libraries.codes());
             (self.writer).command(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
             self.libraries = libraries;
         }

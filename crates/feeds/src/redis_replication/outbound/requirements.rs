@@ -2,10 +2,10 @@
 //!
 //! After that byte, Redis replaces its `dump.rdb`. A value that it can't load then makes it exit, at every later start too.
 
-use coterie_executor::executor::session::replica::Server;
 use coterie_executor::node::feed::Module;
-use coterie_store::rdb::export::Format;
-use coterie_store::rdb::requirement::{Requirement, STREAM};
+use coterie_executor::session::replica::Server;
+use coterie_rdb::export::Format;
+use coterie_rdb::requirement::{Requirement, STREAM};
 
 use super::link::Link;
 

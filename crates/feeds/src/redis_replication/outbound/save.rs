@@ -9,15 +9,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coterie_base::clock;
-use coterie_config::config::{Config, redis_files};
+use coterie_config::{Config, redis_files};
 use coterie_disk::wal::SystemFiles;
 use coterie_disk::wal::durable::{self, Readers};
-use coterie_engine::engine::CheckpointError;
-use coterie_executor::executor::admission::region::check_complete;
-use coterie_executor::executor::admission::restore::check_finished;
+use coterie_engine::CheckpointError;
+use coterie_executor::admission::region::check_complete;
+use coterie_executor::admission::restore::check_finished;
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::{changes, make_checkpoint_in_turn};
-use coterie_store::rdb::export::Tally;
+use coterie_rdb::export::read_tally;
 use tokio::sync::watch;
 
 use super::copy::aside;
@@ -28,7 +28,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A save point that has failed rests this long, and this many times as long as the attempt took.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 const RETRY_FACTOR: u32 = 10;
-/// Number of the last bytes of a file that have its [`Tally`], if Coterie has written it.
+/// Number of the last bytes of a file that have its tally, if Coterie has written it.
 const END_BYTES: u64 = 256;
 
 #[derive(Debug, thiserror::Error)]
@@ -214,7 +214,7 @@ fn keep_foreign(path: &Path, now_ms: u64) -> io::Result<()> {
     let (start, mut end) = (file.metadata()?.len().saturating_sub(END_BYTES), Vec::new());
     file.seek(SeekFrom::Start(start))?;
     file.read_to_end(&mut end)?;
-    if Tally::read(&end).is_none() {
+    if read_tally(&end).is_none() {
         let kept = path.with_added_extension(format!("before-{now_ms}"));
         // Some file systems have no links.
         fs::hard_link(path, &kept).or_else(|_| fs::copy(path, &kept).map(drop))?;

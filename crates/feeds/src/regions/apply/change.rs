@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use coterie_base::databases::Databases;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
-use coterie_store::store::Half;
-use coterie_store::store::effect::{Effect, Effects, encode_database};
-use coterie_store::store::intents::Intent;
-use coterie_store::store::intents::phase::Phase;
-use coterie_store::store::region::Name;
+use coterie_store::Half;
+use coterie_store::effect::{Effect, Effects, encode_database};
+use coterie_store::intents::Intent;
+use coterie_store::intents::phase::Phase;
+use coterie_store::region::Name;
 use smallvec::SmallVec;
 
 use super::ApplyError;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use coterie_base::seams::plant;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
-use coterie_executor::executor::forward::leaders::{Carrier, LeaderCall};
+use coterie_executor::forward::leaders::{Carrier, LeaderCall};
 use coterie_executor::node::Node;
 use coterie_executor::node::region::Role;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{OwnedRequest, PartitionId};
-use coterie_store::store::intents::phase::committed;
-use coterie_store::store::region::{Access, Token};
+use coterie_store::intents::phase::committed;
+use coterie_store::region::{Access, Token};
 
 use super::ApplyError;
 use super::leaders::{FIRST, Leaders, merging};

@@ -3,13 +3,13 @@
 use coterie_base::seams::plant;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
-use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
-use coterie_store::store::Half;
-use coterie_store::store::effect::{Effect, Effects};
-use coterie_store::store::intents::Intent;
-use coterie_store::store::intents::phase::{Evidence, Phase};
-use coterie_store::store::region::{Access, Mark, Name, Token};
+use coterie_store::Half;
+use coterie_store::effect::{Effect, Effects};
+use coterie_store::intents::Intent;
+use coterie_store::intents::phase::{Evidence, Phase};
+use coterie_store::region::{Access, Mark, Name, Token};
 use serde::Serialize;
 
 use super::fencing::needs_copy;

@@ -8,8 +8,8 @@ use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, encode};
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::{DatabaseId, NodeId};
-use coterie_replication::replication::peers::Peer;
-use coterie_store::store::region::Token;
+use coterie_replication::peers::Peer;
+use coterie_store::region::Token;
 use tokio::time::sleep;
 
 use super::fencing::{Progress, progress};

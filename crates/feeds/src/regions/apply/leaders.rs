@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use coterie_base::databases::Databases;
 use coterie_cluster::transport::endpoint::encode;
-use coterie_executor::executor::reply::decode;
-use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::{Pipeline, execute};
 use coterie_executor::node::Node;
+use coterie_executor::reply::decode;
+use coterie_executor::session::{Origin, Session};
+use coterie_executor::{Pipeline, execute};
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Partitions};
 use serde::de::DeserializeOwned;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_executor::executor::{Call, CommandError, CommandResult};
+use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::store::effect::{Effect, Effects};
-use coterie_store::store::{Half, PREFETCH_KEYS};
+use coterie_store::effect::{Effect, Effects};
+use coterie_store::{Half, PREFETCH_KEYS};
 
 /// Size of the cold values that are read ahead of the locks. Any others are read one by one.
 const LOADED_BYTES_MAX: usize = 32 << 20;

@@ -16,9 +16,9 @@ pub mod wait;
 
 use std::sync::Arc;
 
-use coterie_executor::executor::session::{Origin, Session};
-use coterie_executor::executor::{CommandError, execute_one};
 use coterie_executor::node::Node;
+use coterie_executor::session::{Origin, Session};
+use coterie_executor::{CommandError, execute_one};
 use coterie_protocol::OwnedRequest;
 
 use super::apply::ApplyError;

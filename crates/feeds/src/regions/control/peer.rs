@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
-use coterie_config::config::Address;
+use coterie_config::Address;
 use coterie_executor::node::Node;
 use coterie_executor::node::region::Region;
 use coterie_protocol::remote::Reply;

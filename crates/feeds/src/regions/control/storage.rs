@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use coterie_cluster::topology::{joins_others, region};
-use coterie_config::config::Config;
-use coterie_executor::executor::admission::region::unblock_writers;
-use coterie_executor::executor::consensus;
+use coterie_config::Config;
+use coterie_executor::admission::region::unblock_writers;
+use coterie_executor::consensus;
 use coterie_executor::node::Node;
 use coterie_executor::node::agreed_value::{AgreedValue, Importance};
 use coterie_executor::node::region::{Region, Role};

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use coterie_config::acl::file::{Users, parse};
 use coterie_config::acl::{DEFAULT_USER, User};
-use coterie_config::config::replace_file;
+use coterie_config::replace_file;
 use coterie_executor::node::Node;
 use coterie_executor::node::agreed_value::remove_file;
 use coterie_executor::node::region::Role;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coterie_base::seams::select;
-use coterie_executor::executor::admission::region::check_primary;
+use coterie_executor::admission::region::check_primary;
 use coterie_executor::node::Node;
 use coterie_executor::node::region::{Region, Role};
 use tokio::time::sleep;

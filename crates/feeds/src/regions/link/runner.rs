@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use coterie_base::aside::aside;
 use coterie_cluster::transport::endpoint::encode;
-use coterie_executor::executor::forward::time_limit::tolerance;
+use coterie_executor::forward::time_limit::tolerance;
 use coterie_executor::node::Node;
 use coterie_executor::node::region::{Region, Role};
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;
-use coterie_replication::replication::ordered::Leader;
+use coterie_replication::ordered::Leader;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::receiver::{Transport, follow};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
-use coterie_store::store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
-use coterie_store::store::effect::Effects;
+use coterie_store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
+use coterie_store::effect::Effects;
 
 use super::counted;
 use crate::changes::{Batch, ChangesError, Cursor, Item};
@@ -146,7 +146,7 @@ impl Differences {
 
 #[cfg(test)]
 mod tests {
-    use coterie_store::store::effect::Effect;
+    use coterie_store::effect::Effect;
     use proptest::prelude::*;
 
     use super::*;

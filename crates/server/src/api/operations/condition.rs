@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coterie_executor::executor::digest::digest_digits;
+use coterie_executor::digest::digest_digits;
 use coterie_protocol::OwnedRequest;
 use xxhash_rust::xxh3::xxh3_64;
 

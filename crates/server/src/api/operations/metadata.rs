@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use coterie_executor::executor::readiness;
 use coterie_executor::node::Node;
 use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_executor::node::endpoints::Endpoints;
 use coterie_executor::node::leads::leads;
+use coterie_executor::readiness;
 use coterie_protocol::NodeId;
 
 use crate::api::{ApiError, Caller};

@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::aside::aside;
 use coterie_cluster::topology::Policy;
-use coterie_executor::executor::readiness::obstacles;
 use coterie_executor::node::cluster_view::{ClusterView, Liveness, Slots};
 use coterie_executor::node::key_count::count_keys;
 use coterie_executor::node::leads::leads;
 use coterie_executor::node::{Node, Phase};
+use coterie_executor::readiness::obstacles;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 

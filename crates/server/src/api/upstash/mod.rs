@@ -7,9 +7,9 @@ mod replies;
 
 use std::sync::Arc;
 
-use coterie_executor::executor::refusals::{is_refusal, runs_script};
-use coterie_executor::executor::reply::error_line;
-use coterie_executor::executor::{Flags, table};
+use coterie_executor::refusals::{is_refusal, runs_script};
+use coterie_executor::reply::error_line;
+use coterie_executor::{Flags, table};
 use coterie_protocol::{OwnedRequest, RespVersion};
 use hyper::Method;
 use hyper::body::Incoming;

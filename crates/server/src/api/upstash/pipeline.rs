@@ -1,6 +1,6 @@
 //! Executes a pipeline, in which each command succeeds or fails by itself: clients put unrelated calls into one.
 
-use coterie_executor::executor::reply::error_line;
+use coterie_executor::reply::error_line;
 use coterie_protocol::frame::{elements, next_token};
 use coterie_protocol::{OwnedRequest, ReplyWriter, RespVersion};
 

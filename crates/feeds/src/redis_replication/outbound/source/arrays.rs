@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use coterie_base::lock::Mutex;
 use coterie_protocol::DatabaseId;
-use coterie_store::rdb::export::Tally;
-use coterie_store::rdb::requirement::Requirement;
-use coterie_store::rdb::tap::FileEncoder;
-use coterie_store::store::tap::KeyEncoder;
-use coterie_store::store::{Entry, Store};
+use coterie_rdb::export::Tally;
+use coterie_rdb::requirement::Requirement;
+use coterie_rdb::tap::FileEncoder;
+use coterie_store::tap::KeyEncoder;
+use coterie_store::{Entry, Store};
 
 /// An encoder that notes the arrays that the file lacks.
 pub(super) struct Encoder {

@@ -8,11 +8,11 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use coterie_base::aside::try_aside;
-use coterie_engine::engine::Engine;
-use coterie_engine::engine::spool::Spool;
+use coterie_engine::Engine;
+use coterie_engine::spool::Spool;
 use coterie_executor::node::Node;
-use coterie_store::store::reader::snapshots_exceed_share;
-use coterie_store::store::tap::Broken;
+use coterie_store::reader::snapshots_exceed_share;
+use coterie_store::tap::Broken;
 
 use super::walk::Walk;
 use super::{Answer, SourceError};

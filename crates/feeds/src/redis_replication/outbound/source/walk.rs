@@ -8,10 +8,10 @@ use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
 use coterie_executor::node::{Node, usable_memory};
 use coterie_protocol::PartitionId;
-use coterie_store::rdb::cold::{ColdKeys, Output};
-use coterie_store::rdb::export::Tally;
-use coterie_store::rdb::requirement::Requirement;
-use coterie_store::store::tap::{Broken, LoadError, Snapshot};
+use coterie_rdb::cold::{ColdKeys, Output};
+use coterie_rdb::export::Tally;
+use coterie_rdb::requirement::Requirement;
+use coterie_store::tap::{Broken, LoadError, Snapshot};
 
 use super::arrays::{Encoder, HeldArrays};
 use super::read_ahead::ReadAhead;

@@ -1,0 +1,260 @@
+//! Intersections, unions and differences of sets.
+
+use coterie_base::events::EventClasses;
+use coterie_executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::spec::Positions;
+use coterie_executor::working_memory::WorkingSet;
+use coterie_executor::{Call, CommandError, CommandResult};
+use coterie_protocol::Request;
+use coterie_protocol::text::parse_i64;
+use coterie_store::{Kind, SetView, Text, Weighed};
+use hashbrown::HashSet;
+
+use crate::value::set_of;
+use crate::whole_values;
+
+/// Set operation on the source keys.
+#[derive(Clone, Copy, PartialEq)]
+enum Operation {
+    Intersection,
+    Union,
+    Difference,
+}
+
+/// Copies of members. They are kept in parts, which never have to move as a whole.
+#[derive(Default)]
+struct Members(Vec<Part>);
+
+/// Members one behind the other.
+#[derive(Default)]
+struct Part {
+    bytes: Vec<u8>,
+    lengths: Vec<u32>,
+}
+
+const PART_MEMBERS: usize = 4096;
+const PART_BYTES: usize = 64 << 10;
+/// Memory of a member in a temporary hash table, which has just grown.
+pub(crate) const HASHED_BYTES: usize = 3 * size_of::<Text<'_>>();
+
+impl Members {
+    fn len(&self) -> usize {
+        self.0.iter().map(|part| part.lengths.len()).sum()
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|part| part.bytes.len()).sum()
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        self.0.iter().flat_map(|part| {
+            let mut rest = &part.bytes[..];
+            (part.lengths.iter()).map_while(move |length| rest.split_off(..*length as usize))
+        })
+    }
+
+    fn copy<'a>(
+        mut members: impl Iterator<Item = Text<'a>>,
+        memory: &mut WorkingSet<'_>,
+    ) -> Result<Self, CommandError> {
+        let (mut all, mut part) = (Vec::new(), Part::default());
+        members.try_for_each(|member| -> CommandResult {
+            memory.grow(member.len() + size_of::<u32>())?;
+            part.bytes.extend_from_slice(&member);
+            part.lengths.push(member.len() as u32);
+            if part.lengths.len() == PART_MEMBERS || part.bytes.len() >= PART_BYTES {
+                part.bytes.shrink_to_fit();
+                all.push(std::mem::take(&mut part));
+            }
+            Ok(())
+        })?;
+        all.push(part);
+        Ok(Members(all))
+    }
+}
+
+/// `SINTER`: returns the members that all sets have in common.
+pub fn sinter(call: &mut Call<'_, '_>) -> CommandResult {
+    answer(call, Operation::Intersection)
+}
+
+/// `SUNION`: returns the members of all sets together.
+pub fn sunion(call: &mut Call<'_, '_>) -> CommandResult {
+    answer(call, Operation::Union)
+}
+
+/// `SDIFF`: returns the members of the first set that are in none of the others.
+pub fn sdiff(call: &mut Call<'_, '_>) -> CommandResult {
+    answer(call, Operation::Difference)
+}
+
+/// `SINTERSTORE`: stores the result of `SINTER`.
+pub fn sinterstore(call: &mut Call<'_, '_>) -> CommandResult {
+    store(call, Operation::Intersection)
+}
+
+/// `SUNIONSTORE`: stores the result of `SUNION`.
+pub fn sunionstore(call: &mut Call<'_, '_>) -> CommandResult {
+    store(call, Operation::Union)
+}
+
+/// `SDIFFSTORE`: stores the result of `SDIFF`.
+pub fn sdiffstore(call: &mut Call<'_, '_>) -> CommandResult {
+    store(call, Operation::Difference)
+}
+
+fn answer(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
+    let memory = &mut WorkingSet::new(call.node);
+    let members = combine(call, memory, 1..call.request.len(), operation, usize::MAX)?;
+    call.reply
+        .reserve(members.bytes() + members.len() * BULK_BYTES);
+    call.reply.set(members.len());
+    members.iter().for_each(|member| call.reply.bulk(member));
+    Ok(())
+}
+
+fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
+    call.transaction.count_lookups();
+    let memory = &mut WorkingSet::new(call.node);
+    let members = combine(call, memory, 2..call.request.len(), operation, usize::MAX)?;
+    let key = call.request.arg(1);
+    let old = call.transaction.overwritten_kind(call.database, key);
+    let elements = members.iter().map(|member| (member, &[][..]));
+    let is_there = whole_values::store(call, (key, Kind::Set), members.len(), elements)?;
+    let event = match operation {
+        Operation::Intersection => "sinterstore",
+        Operation::Union => "sunionstore",
+        Operation::Difference => "sdiffstore",
+    };
+    call.transaction.notify_overwritten(call.database, key, old);
+    call.notify_stored(EventClasses::SET, event, key, is_there);
+    call.reply.integer(members.len() as i64);
+    Ok(())
+}
+
+/// `SINTERCARD`: counts the members that all sets have in common.
+pub fn sintercard(call: &mut Call<'_, '_>) -> CommandResult {
+    let request = call.request;
+    let count = parse_i64(request.arg(1)).filter(|count| *count > 0);
+    let count = count.ok_or(CommandError::line("ERR numkeys should be greater than 0"))?;
+    let end = usize::try_from(count)
+        .ok()
+        .and_then(|count| count.checked_add(2));
+    let Some(end) = end.filter(|end| *end <= request.len()) else {
+        return Err(CommandError::line(
+            "ERR Number of keys can't be greater than number of args",
+        ));
+    };
+    let limit = limit_of(request.skip(end))?;
+    let memory = &mut WorkingSet::new(call.node);
+    let members = combine(call, memory, 2..end, Operation::Intersection, limit)?;
+    call.reply.integer(members.len() as i64);
+    Ok(())
+}
+
+/// Parses the options of `SINTERCARD`. Returns the maximum number of members to count.
+fn limit_of(options: Request<'_>) -> Result<usize, CommandError> {
+    let mut limit = usize::MAX;
+    let mut words = options.iter();
+    while let Some(word) = words.next() {
+        let value = words.next().filter(|_| word.eq_ignore_ascii_case(b"limit"));
+        let number = value.ok_or(CommandError::Syntax)?;
+        limit = match parse_i64(number).filter(|limit| *limit >= 0) {
+            Some(0) => usize::MAX,
+            Some(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
+            None => return Err(CommandError::line("ERR LIMIT can't be negative")),
+        };
+    }
+    Ok(limit)
+}
+
+/// Returns the positions of the keys of `SINTERCARD`.
+pub fn keys_of_sintercard(request: Request<'_>) -> Positions {
+    Positions::counted(request, 1)
+}
+
+/// Applies an operation to the sets at these arguments. Returns at most `limit` members.
+fn combine(
+    call: &mut Call<'_, '_>,
+    memory: &mut WorkingSet<'_>,
+    keys: std::ops::Range<usize>,
+    operation: Operation,
+    limit: usize,
+) -> Result<Members, CommandError> {
+    let (database, request) = (call.database, call.request);
+    // Every key is checked, even if the first one decides the result: any of them may hold another type.
+    for index in keys.clone() {
+        set_of(call.transaction.get(database, request.arg(index)))?;
+    }
+    let transaction = &*call.transaction;
+    let mut sets = keys.map(|index| transaction.find(database, request.arg(index))?.set());
+    match operation {
+        Operation::Intersection => intersection(sets.collect(), limit, call.haste, memory),
+        Operation::Union => union(sets.flatten().collect(), memory),
+        Operation::Difference => {
+            let Some(first) = sets.next().flatten() else {
+                return Ok(Members::default());
+            };
+            let mut others: Vec<SetView<'_>> = sets.flatten().collect();
+            let small = take_small(&mut others, first.len(), |set| set.len());
+            memory.grow(small.iter().map(|set| set.len() * HASHED_BYTES).sum())?;
+            let merged: HashSet<_> = small.iter().flat_map(|set| set.members()).collect();
+            let is_left = |member: &Text<'_>| {
+                !merged.contains(member) && !others.iter().any(|set| set.contains(member))
+            };
+            Members::copy(first.members().filter(is_left), memory)
+        }
+    }
+}
+
+/// Takes out the sets that are cheaper to merge than to search for each of `count` members. A difference is then linear in
+/// its input, however many sets it subtracts.
+pub(crate) fn take_small<S>(sets: &mut Vec<S>, count: usize, len: impl Fn(&S) -> usize) -> Vec<S> {
+    sets.extract_if(.., |set| len(set) < count / 16).collect()
+}
+
+fn union(mut sets: Vec<SetView<'_>>, memory: &mut WorkingSet<'_>) -> Result<Members, CommandError> {
+    sets.sort_by_key(|set| set.len());
+    let Some((largest, others)) = sets.split_last() else {
+        return Ok(Members::default());
+    };
+    let more = others
+        .iter()
+        .flat_map(|set| set.members())
+        .filter(|member| !largest.contains(member));
+    if others.len() < 2 {
+        return Members::copy(largest.members().chain(more), memory);
+    }
+    let (mut seen, mut distinct) = (HashSet::new(), Vec::new());
+    for member in more.filter(|member| seen.insert(*member)) {
+        memory.grow(HASHED_BYTES + size_of_val(&member))?;
+        distinct.push(member);
+    }
+    Members::copy(largest.members().chain(distinct), memory)
+}
+
+fn intersection(
+    sets: Option<Vec<SetView<'_>>>,
+    limit: usize,
+    haste: &Haste,
+    memory: &mut WorkingSet<'_>,
+) -> Result<Members, CommandError> {
+    let Some(mut sets) = sets else {
+        return Ok(Members::default());
+    };
+    sets.sort_by_key(|set| set.len());
+    let Some((smallest, others)) = sets.split_first() else {
+        return Ok(Members::default());
+    };
+    let mut found = Members::default();
+    let bytes = smallest.element_bytes() * sets.len();
+    haste.search(smallest.len(), bytes, |tried| {
+        let common = smallest
+            .members()
+            .take(tried)
+            .filter(|member| others.iter().all(|set| set.contains(member)));
+        found = Members::copy(common.take(limit), memory)?;
+        Ok(found.len() == limit)
+    })?;
+    Ok(found)
+}

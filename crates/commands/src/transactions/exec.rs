@@ -1,0 +1,221 @@
+//! `EXEC`.
+
+use std::sync::Arc;
+
+use coterie_executor::admission::Source;
+use coterie_executor::cold::delay::forbid_misses;
+use coterie_executor::local::transaction::{Opening, Reach, Unit, later_bytes};
+use coterie_executor::node::Node;
+use coterie_executor::reply::write_error;
+use coterie_executor::reply_limit::{self, Budget};
+use coterie_executor::routing::router::may_lock_any;
+use coterie_executor::session::ReplyMode;
+use coterie_executor::session::multi::{Queue, Watched};
+use coterie_executor::spec::{Categories, Handler};
+use coterie_executor::statistics::Pending;
+use coterie_executor::table::Command;
+use coterie_executor::{CommandError, Deferred};
+use coterie_protocol::{DatabaseId, ReplyWriter, Request};
+
+use super::{ABORTED, cluster, indexes, parts};
+
+/// Executes the commands that were queued since `MULTI`.
+pub fn exec(
+    mut opening: Opening<'_>,
+    _request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Deferred>, CommandError> {
+    let Some(queue) = opening.session.queue.clone() else {
+        return Err(CommandError::line("ERR EXEC without MULTI"));
+    };
+    if queue.failed {
+        opening.session.end_transaction();
+        return Err(ABORTED);
+    }
+    let early_change = indexes::last_early_change(&queue, !opening.session.watched.is_empty());
+    let early_change = early_change.inspect_err(|_| opening.session.end_transaction())?;
+    if opening.batch.routes.is_some()
+        || early_change.is_some()
+        || parts::may_need_change(&queue) && opening.node.agreed.lone_change().is_none()
+    {
+        return cluster::exec(opening, &queue, early_change).map(Some);
+    }
+    let start = out.len();
+    let mut payload = std::mem::take(&mut opening.session.payload);
+    let done = run(opening.reborrow(), &queue, &mut payload, out);
+    let Opening { node, session, .. } = opening;
+    session.payload = payload;
+    // If the transaction has to be tried again, the queue must be unchanged.
+    if !done.as_ref().is_err_and(CommandError::restarts) {
+        session.end_transaction();
+    }
+    let later = done?;
+    if later.is_empty() {
+        return Ok(None);
+    }
+    let (node, written) = (node.clone(), out.split_off(start));
+    Ok(Some(Box::pin(async move {
+        complete(&node, &written, start, later).await
+    })))
+}
+
+/// Executes the queued commands, unless a watched key was changed. Returns the deferred replies, and their positions in
+/// the output.
+fn run(
+    mut opening: Opening<'_>,
+    queue: &Queue,
+    payload: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Result<Vec<(usize, Pending)>, CommandError> {
+    let watched = std::mem::take(&mut opening.session.watched);
+    let seen = |watched: &Watched| watched.seen.fingerprint();
+    let states: Vec<_> = watched
+        .iter()
+        .map(|watched| (watched.database, watched.key.as_slice(), seen(watched)))
+        .collect();
+    let commands: Vec<_> = queue
+        .commands
+        .iter()
+        .map(|queued| (queued.command, queued.request()))
+        .collect();
+    let take_back = opening.session.choices();
+    let mode = opening.session.reply_mode;
+    let result = execute_all(opening.reborrow(), None, &states, &commands, payload, out);
+    let session = opening.session;
+    match &result {
+        Err(error) if error.restarts() => {
+            take_back(session);
+            session.watched = watched;
+        }
+        // The commands themselves have decided which of their replies are withheld.
+        _ => session.request.answered = mode != ReplyMode::Skip,
+    }
+    result
+}
+
+/// A key, and the fingerprint that it must have; `None` if that is unknown.
+pub type State<'k> = (DatabaseId, &'k [u8], Option<u64>);
+
+/// Executes commands as one unit, unless a watched key has a different fingerprint. In a cluster, the partition of the key
+/// that it was `routed_by` records its id.
+pub fn execute_all<'k>(
+    mut opening: Opening<'_>,
+    routed_by: Option<&'k [u8]>,
+    watched: &[State<'k>],
+    commands: &[(&'static Command, Request<'k>)],
+    payload: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Result<Vec<(usize, Pending)>, CommandError> {
+    let mut reach = Reach::default();
+    reach.keys.extend(routed_by);
+    let is_confined = !may_lock_any(opening.batch, opening.here);
+    for (command, request) in commands {
+        reach.add(command.spec, *request, is_confined);
+    }
+    // It could not start over for a linked key, or for the documents of a cursor.
+    let may_link = |it: &(&Command, _)| {
+        it.0.spec
+            .categories
+            .intersects(Categories::TIMESERIES | Categories::KEYSPACE | Categories::SEARCH)
+    };
+    reach.everything |= !is_confined
+        && !commands.iter().all(|it| it.0.spec.may_be_repeated())
+        && commands.iter().any(may_link);
+    reach.keys.extend(watched.iter().map(|(_, key, _)| key));
+    let (began, start) = (opening.batch.ticks, out.len());
+    loop {
+        let changes_session = commands
+            .iter()
+            .any(|it| !matches!(it.0.spec.handler, Handler::Data(_)));
+        let take_back = changes_session.then(|| opening.session.choices());
+        let done = attempt(
+            opening.reborrow(),
+            (&reach, routed_by.is_some()),
+            watched,
+            commands,
+            payload,
+            out,
+        );
+        // The time of the opening command includes that of all others, even if they are undone.
+        opening.batch.ticks = began;
+        if !matches!(done, Err(CommandError::NotLocked)) || is_confined || reach.everything {
+            return done;
+        }
+        take_back.into_iter().for_each(|it| it(opening.session));
+        out.truncate(start);
+        reach.everything = true;
+    }
+}
+
+fn attempt<'k>(
+    opening: Opening<'_>,
+    (reach, is_routed): (&Reach<'k>, bool),
+    watched: &[State<'k>],
+    commands: &[(&'static Command, Request<'k>)],
+    payload: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Result<Vec<(usize, Pending)>, CommandError> {
+    let mode = opening.session.reply_mode;
+    let mut unit = Unit::begin(opening, reach, payload)?;
+    if unit.was_executed(out)? {
+        return Ok(unit.commit(&[]));
+    }
+    let began = out.len();
+    let resp = unit.session().origin.resp;
+    let transaction = unit.transaction();
+    let is_same =
+        |(database, key, seen): &State<'k>| *seen == Some(transaction.fingerprint(*database, key));
+    if !watched.iter().all(is_same) {
+        ReplyWriter::new(out, resp).null_array();
+        return Ok(unit.commit(&out[began..]));
+    }
+    if transaction.may_have_stubs() && !commands.iter().all(|it| it.0.spec.may_be_repeated()) {
+        forbid_misses(transaction)?;
+    }
+    if mode == ReplyMode::On {
+        ReplyWriter::new(out, resp).array(commands.len());
+    }
+    let (mut preloaded, mut left) = (0, reach.bytes);
+    for (index, &(command, request)) in commands.iter().enumerate() {
+        if index == preloaded {
+            preloaded += unit.preload(&mut commands[index..].iter().map(|it| (it.0.spec, it.1)))?;
+        }
+        let start = out.len();
+        left = left.saturating_sub(later_bytes(command.spec, request));
+        let node = unit.node();
+        match unit.admit(command, request, Source::Queued) {
+            // The whole reply goes into the record.
+            Ok(()) if is_routed && matches!(command.spec.handler, Handler::Deferred(_)) => {
+                unit.run_to_end(command, request, &|| true, out)?;
+                unit.replies().charge(out, start);
+            }
+            Ok(()) => unit.run(command, request, left, out)?,
+            Err(error) => write_error(node, unit.session().origin.resp, &error, out),
+        }
+        if unit.session().reply_mode == ReplyMode::Off {
+            out.truncate(start);
+        }
+    }
+    unit.check_reply(&out[began..])?;
+    Ok(unit.commit(&out[began..]))
+}
+
+/// Inserts the deferred replies at their positions.
+async fn complete(
+    node: &Arc<Node>,
+    written: &[u8],
+    start: usize,
+    later: Vec<(usize, Pending)>,
+) -> Vec<u8> {
+    let mut reply = Vec::with_capacity(written.len() + 64 * later.len());
+    let mut copied = 0;
+    let limit = reply_limit::of_clients(&node.config.load());
+    let mut replies = Budget::new(limit.saturating_sub(written.len()));
+    for (at, pending) in later {
+        reply.extend_from_slice(&written[copied..at - start]);
+        copied = at - start;
+        reply.extend_from_slice(&replies.admit(pending.wait(node).await));
+    }
+    reply.extend_from_slice(&written[copied..]);
+    reply
+}

@@ -1,0 +1,461 @@
+//! The stages of an attempt at a request: admission, routing, execution here or on another node, statistics. None waits.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use coterie_protocol::{PartitionId, Request};
+
+use crate::admission::{Source, admit, permissions};
+use crate::batch::Batch;
+use crate::commit::conditions::{hold_publication, hold_reply, hold_unlogged};
+use crate::delay::Delay;
+use crate::forward::{self, batching, scatter};
+use crate::local::transaction::Opening;
+use crate::node::Node;
+use crate::node::outstanding::Order;
+use crate::pipeline::FrontEnd;
+use crate::prefetch::{Prepared, locate};
+use crate::reply::{write_error, write_failure};
+use crate::retry::delay_after;
+use crate::routing::router::{Here, Levels, Way};
+use crate::routing::{Routed, follower, route};
+use crate::session::{Session, multi, track_read};
+use crate::spec::{Flags, Handler, Parts};
+use crate::statistics::{self, Pending};
+use crate::table::{self, Command};
+use crate::{CommandError, Deferred, blocking, distributed, flush, local, offload, working_memory};
+
+/// Result of an attempt.
+pub enum Outcome {
+    /// The reply is written, or has its place if the request was forwarded. It may be sent after the commit.
+    Replied,
+    /// The future returns the reply, which must be sent in the order of requests.
+    Deferred(Pending),
+    /// Nothing was done. The request must be executed again after this delay.
+    Later(Delay),
+}
+
+impl Outcome {
+    /// Returns the reply if it is deferred, or the delay before the next attempt.
+    pub fn into_result(self) -> Result<Option<Pending>, Delay> {
+        match self {
+            Outcome::Replied => Ok(None),
+            Outcome::Deferred(pending) => Ok(Some(pending)),
+            Outcome::Later(delay) => Err(delay),
+        }
+    }
+}
+
+/// Tries to execute a request as a pipeline of one, appending its reply to `out`.
+pub fn attempt(
+    node: &Arc<Node>,
+    session: &mut Session,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    let prepared = locate(node.engine.store(), request);
+    attempt_prepared(node, session, (request, prepared), out, batch)
+}
+
+/// The same with what is known of the request already.
+pub(crate) fn attempt_prepared(
+    node: &Arc<Node>,
+    session: &mut Session,
+    prepared: (Request<'_>, Prepared),
+    out: &mut Vec<u8>,
+    batch: &mut Batch,
+) -> Outcome {
+    struct Alone;
+    impl FrontEnd for Alone {}
+    let context = Context::new(node, session, out, batch);
+    context.run::<dyn FrontEnd>(&[prepared], &mut Alone).1
+}
+
+/// A request with its command.
+pub(crate) type Found<'r> = (&'static Command, Request<'r>);
+
+/// The state that the stages work on.
+pub struct Context<'c> {
+    pub node: &'c Arc<Node>,
+    pub session: &'c mut Session,
+    /// The replies so far.
+    pub out: &'c mut Vec<u8>,
+    pub batch: &'c mut Batch,
+}
+
+impl<'c> Context<'c> {
+    #[inline(always)]
+    pub fn new(
+        node: &'c Arc<Node>,
+        session: &'c mut Session,
+        out: &'c mut Vec<u8>,
+        batch: &'c mut Batch,
+    ) -> Self {
+        Context {
+            node,
+            session,
+            out,
+            batch,
+        }
+    }
+
+    /// Borrows it for a shorter time. A call on the copy lets the original stay in registers.
+    #[inline(always)]
+    pub(crate) fn reborrow(&mut self) -> Context<'_> {
+        Context::new(self.node, self.session, self.out, self.batch)
+    }
+
+    /// Continues if a request is admitted. A refusal is logged, counted and answered here.
+    #[inline(always)]
+    pub(crate) fn admit(&mut self, call: Found<'_>, source: Source) -> ControlFlow<Outcome> {
+        self.session.last_command = call.0.spec.name;
+        match admit(self.node, self.session, call, self.batch, source) {
+            Ok(None) => Continue(()),
+            Ok(Some(delay)) => Break(Outcome::Later(delay)),
+            Err(error) => Break(self.reborrow().reject(Some(call.0), &error)),
+        }
+    }
+
+    /// Queues, forwards or delays a request that was admitted. Continues with its route if this node is to execute it now.
+    #[inline(never)]
+    pub(crate) fn dispatch(
+        &mut self,
+        call @ (command, request): Found<'_>,
+    ) -> ControlFlow<Outcome, Option<(PartitionId, Levels)>> {
+        let (node, session, spec) = (self.node, &mut *self.session, command.spec);
+        if multi::is_queued(session, spec) {
+            return Break(self.enqueue(call));
+        }
+        if matches!(spec.parts, Parts::Cleared { .. })
+            && let Some(reply) = flush::with_metadata(node, session, spec, request)
+        {
+            return Break(match session.outstanding.orders_commands() {
+                true => Outcome::Later(Delay::EarlierReplies),
+                false => Outcome::Deferred(self.defer(call, reply)),
+            });
+        }
+        if multi::is_exec(spec)
+            && let Some(unit) = multi::as_unit(node, session, self.batch)
+        {
+            return Break(self.execute_as_unit(call, unit.request()));
+        }
+        if !session.outstanding.batches.is_empty()
+            && batching::add_next_read(node, session, (spec, request), self.batch, self.out.len())
+        {
+            self.finish_forwarded(call);
+            return Break(Outcome::Replied);
+        }
+        let routed = route(node, session, spec, request, self.batch);
+        // A command without a route may send requests of its own.
+        session.writes_elsewhere |= self.batch.routes.is_some()
+            && matches!(routed, Ok(Routed::Elsewhere(..) | Routed::Here(None)))
+            && multi::flags(session, spec).may_write();
+        Break(match routed {
+            Ok(Routed::Here(here)) => return Continue(here),
+            Ok(Routed::Elsewhere(way, order)) => self.execute_elsewhere(call, way, order),
+            Ok(Routed::Later(delay)) => Outcome::Later(delay),
+            Err(error) => self.reject(Some(command), &error),
+        })
+    }
+
+    /// Executes an `EXEC` as the request that has all its commands, so that it shares messages and commits with other requests.
+    #[inline(never)]
+    fn execute_as_unit(&mut self, exec: Found<'_>, unit: Request<'_>) -> Outcome {
+        let unit = (table::find(unit).expect("a cluster has this command"), unit);
+        let (queue, began) = (self.session.queue.take(), self.batch.ticks);
+        let forwarded = self.session.outstanding.forwarded();
+        let outcome = match self.dispatch(unit) {
+            Continue(here) => self.execute_here(unit, here.as_ref(), None),
+            Break(outcome) => outcome,
+        };
+        if let Outcome::Later(_) = outcome {
+            self.session.queue = queue;
+            return outcome;
+        }
+        self.session.end_transaction();
+        if self.session.outstanding.forwarded() > forwarded {
+            for queued in queue.iter().flat_map(|it| &it.commands) {
+                self.finish_forwarded((queued.command, queued.request()));
+            }
+        }
+        self.batch.ticks = began;
+        self.finish_forwarded(exec);
+        outcome
+    }
+
+    /// Executes a request on this node under locks of its own, or goes on from its `failure` under a shared lock.
+    #[inline(never)]
+    pub(crate) fn execute_here(
+        &mut self,
+        call @ (command, request): Found<'_>,
+        here: Here<'_>,
+        failure: Option<CommandError>,
+    ) -> Outcome {
+        let (node, spec, start) = (self.node, command.spec, self.out.len());
+        if failure.is_none()
+            && let Some(delay) = offload::delay(node, self.session, spec, request, self.batch)
+        {
+            return Outcome::Later(delay);
+        }
+        let last_turn = here.map(|_| node.blocked.turns.last());
+        let opening = Opening {
+            node,
+            session: self.session,
+            batch: self.batch,
+            here,
+            unsent_bytes: start,
+        };
+        let result = match failure {
+            None => local::run(opening, spec, request, self.out),
+            Some(CommandError::NotLocked) => {
+                local::run_with_links(opening, spec, request, self.out)
+            }
+            Some(error) => Err(error),
+        };
+        if !matches!(result, Ok(None)) {
+            self.out.truncate(start);
+        }
+        if let Some(held) = self.batch.held.take().filter(|held| held.is_in_the_way()) {
+            debug_assert!(matches!(result, Err(CommandError::TakesLong)));
+            return Outcome::Later(held.wait(self.session));
+        }
+        match result {
+            Ok(None) => {}
+            Ok(Some(reply)) => {
+                let pending = self.defer(call, reply);
+                return Outcome::Deferred(pending.executed_here(node, request, self.batch));
+            }
+            Err(error) => match self.recover(call, here, &error) {
+                Some(outcome) => return outcome,
+                None => write_failure(node, command, self.session.origin.resp, &error, self.out),
+            },
+        }
+        if spec.flags.contains(Flags::ADMIN) {
+            self.batch.refresh_settings(node);
+        }
+        if here.is_none() && spec.flags.contains(Flags::PUBSUB | Flags::MAY_REPLICATE) {
+            hold_publication(self.session, request, start..self.out.len());
+        }
+        self.finish(call, here, start, false);
+        self.end_command(start);
+        let writes = spec.flags.is_write() && !spec.flags.contains(Flags::TWO_PHASE);
+        self.serve_blocked(last_turn.filter(|_| writes));
+        Outcome::Replied
+    }
+
+    /// Returns how a request goes on that has failed here; `None` if the error is its reply.
+    #[cold]
+    fn recover(
+        &mut self,
+        call: Found<'_>,
+        here: Here<'_>,
+        error: &CommandError,
+    ) -> Option<Outcome> {
+        let ((command, request), freshness) = (call, here.and_then(|(_, it)| it.follower));
+        if error.lacks_memory() {
+            self.out.shrink_to_fit();
+            (self.session.outstanding.memory).track(self.node.engine.working_memory(), self.out);
+        }
+        if matches!((error, freshness), (CommandError::NotLocked, None))
+            && distributed::takes_over(self.node, &self.session.origin, request)
+        {
+            return Some(self.execute_distributed(call));
+        }
+        // The leader also takes what is long, or damaged here.
+        if let Some(freshness) = freshness
+            && (matches!(error, CommandError::NotLed | CommandError::NotLocked)
+                || freshness == follower::Freshness::Linearizable && !error.lacks_resources())
+        {
+            follower::decline(self.session, freshness);
+            return Some(Outcome::Later(Delay::EarlierReplies));
+        }
+        delay_after(error, self.node, self.session, (command.spec, request)).map(Outcome::Later)
+    }
+
+    /// Holds back and counts the reply from `start` on. If it `is_unlogged`, its record has yet to be appended.
+    #[inline(always)]
+    pub(crate) fn finish(
+        &mut self,
+        call: Found<'_>,
+        here: Here<'_>,
+        start: usize,
+        is_unlogged: bool,
+    ) {
+        let ((command, request), reply) = (call, start..self.out.len());
+        let (session, batch) = (&mut *self.session, &mut *self.batch);
+        match here {
+            Some(here) if is_unlogged => hold_unlogged(session, here, request, reply),
+            _ => hold_reply(session, batch, here, (command.spec, request), reply),
+        }
+        statistics::finish(
+            self.node,
+            session,
+            command,
+            request,
+            batch,
+            &self.out[start..],
+        );
+    }
+
+    #[inline]
+    fn finish_forwarded(&mut self, (command, request): Found<'_>) {
+        statistics::finish_forwarded(self.node, self.session, command, request, self.batch);
+    }
+
+    /// Ends a command, and drops its reply from `start` on if the client does not want it.
+    #[inline]
+    fn end_command(&mut self, start: usize) {
+        if self.session.end_command() {
+            self.out.truncate(start);
+            self.session.outstanding.withhold_from(start);
+        }
+    }
+
+    /// Serves the blocked clients that a command has woken. On a single node, its client then waits for those that need
+    /// cold values. A write in a cluster waits for the turns since `last_turn`.
+    #[inline(always)]
+    pub(crate) fn serve_blocked(&mut self, mut last_turn: Option<u64>) {
+        if self.node.engine.waited_keys().has_work() {
+            if self.batch.routes.is_none() {
+                last_turn = Some(self.node.blocked.turns.last());
+            }
+            blocking::serve(self.node);
+        }
+        if let Some(last_turn) = last_turn {
+            blocking::await_woken(self.node, self.session, last_turn);
+        }
+    }
+
+    /// Queues a command for `EXEC`.
+    #[inline(never)]
+    fn enqueue(&mut self, (command, request): Found<'_>) -> Outcome {
+        let (node, session, start) = (self.node, &mut *self.session, self.out.len());
+        if let Err(error) = multi::enqueue(node, session, command, request, self.out, self.batch) {
+            if error.lacks_memory()
+                && let Some(delay) = working_memory::delay(node, session, request)
+            {
+                return Outcome::Later(delay);
+            }
+            return self.reject(Some(command), &error);
+        }
+        self.batch.ticks = node.ticks.raw();
+        self.end_command(start);
+        Outcome::Replied
+    }
+
+    /// Executes a request on another node, or in parts.
+    #[inline(never)]
+    fn execute_elsewhere(&mut self, call: Found<'_>, way: Way, order: Order) -> Outcome {
+        let (node, session, (command, request)) = (self.node, &mut *self.session, call);
+        let (spec, at) = (command.spec, self.out.len());
+        track_read(session.tracking.as_deref(), spec, request);
+        let Way::Forward(partition, peer) = way else {
+            if !spec.locks.is_all() && spec.parts == Parts::Refused
+                || distributed::takes(node, &session.origin, spec)
+            {
+                return self.execute_distributed(call);
+            }
+            return match scatter::parts(node, session, spec, request) {
+                Ok(reply) => Outcome::Deferred(self.defer(call, reply)),
+                Err(error) => self.reject(Some(command), &error),
+            };
+        };
+        // With several leaders, it would run for some keys and not for others. A retry may have run already.
+        if matches!(spec.handler, Handler::Script(_))
+            && !order.is_sequential
+            && !session.origin.forwarded
+            && session.origin.tries == 0
+            && session.request.operation.is_none()
+            && forward::scripts::is_unknown(node, request)
+        {
+            return self.reject(Some(command), &forward::scripts::NO_SCRIPT);
+        }
+        if order.is_batched
+            && let (Some(replication), Some((routes, _))) = (node.replication(), &self.batch.routes)
+        {
+            let (cluster, target) = ((&**node, &**replication, &**routes), (partition, peer));
+            if let Err(delay) = batching::add(cluster, session, (spec, request), target, at) {
+                return Outcome::Later(delay);
+            }
+            statistics::show_script(node, session, spec, request);
+        } else if forward::is_backlogged(node, session, spec, (partition, &peer)) {
+            // Sent later, it would come after the next request.
+            return Outcome::Later(Delay::Leader);
+        } else if spec.flags.contains(Flags::BLOCKING) {
+            let reply = blocking::park_elsewhere(node, session, request, peer, self.batch.epoch());
+            return Outcome::Deferred(self.defer(call, reply));
+        } else {
+            // Once it is sent, the lines of its commands may arrive.
+            statistics::show_script(node, session, spec, request);
+            let target = (partition, peer, self.batch.epoch());
+            let forward = forward::begin(node, session, (spec, request), target, at);
+            session.outstanding.forwards.push(forward);
+        }
+        self.finish_forwarded(call);
+        Outcome::Replied
+    }
+
+    /// Executes a request as a distributed transaction.
+    #[inline(never)]
+    fn execute_distributed(&mut self, call @ (_, request): Found<'_>) -> Outcome {
+        let operation = self.session.request.operation.clone();
+        let reply = distributed::execute(self.node, &self.session.origin, request, operation);
+        Outcome::Deferred(self.defer(call, reply))
+    }
+
+    #[inline(never)]
+    fn defer(&mut self, (command, request): Found<'_>, reply: Deferred) -> Pending {
+        // A command with a second step ends after that.
+        let withheld = self.batch.second_step.is_none() && self.session.end_command();
+        let node = self.node;
+        self.session.writes_elsewhere |= command.spec.flags.may_write();
+        let began = std::mem::replace(&mut self.batch.ticks, node.ticks.raw());
+        Pending::new(node, reply, command, request, self.session, began, withheld)
+    }
+
+    /// Looks a command up. Replies if it is unknown, or has a wrong number of arguments.
+    #[cold]
+    pub(crate) fn find(&mut self, request: Request<'_>) -> ControlFlow<Outcome, &'static Command> {
+        let error = match table::find(request) {
+            Ok(command) => return Continue(command),
+            Err(error) => permissions::wrong(self.session, request, error),
+        };
+        self.session.last_command = match error {
+            CommandError::Arity(Cow::Borrowed(name)) => name,
+            _ => "NULL",
+        };
+        if is_http(request) {
+            tracing::debug!(
+                address = self.session.origin.client.address,
+                "disconnected a client that sent HTTP instead of RESP"
+            );
+            self.session.close_after_reply = true;
+            return Break(Outcome::Replied);
+        }
+        Break(self.reject(table::by_name(self.session.last_command.as_bytes()), &error))
+    }
+
+    /// Replies with an error to a request that is not executed.
+    #[cold]
+    pub fn reject(&mut self, command: Option<&Command>, error: &CommandError) -> Outcome {
+        if let Some(command) = command {
+            let counters = self.node.statistics.command(command.index);
+            counters.rejected.fetch_add(1, Relaxed);
+        }
+        let (start, resp) = (self.out.len(), self.session.origin.resp);
+        let aborted = multi::refused(self.session, command.map(|command| command.spec), error);
+        write_error(self.node, resp, aborted.as_ref().unwrap_or(error), self.out);
+        self.end_command(start);
+        Outcome::Replied
+    }
+}
+
+/// Returns whether a web browser has sent the request, possibly on behalf of a hostile page: `POST / HTTP/1.1`, `Host:
+/// …`.
+pub(crate) fn is_http(request: Request<'_>) -> bool {
+    let name = request.name();
+    name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
+}

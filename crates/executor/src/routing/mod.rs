@@ -1,0 +1,387 @@
+//! Decides how a request is executed in a cluster: on this node, on others, or after a delay.
+
+pub mod follower;
+pub(crate) mod leader;
+mod messages;
+pub mod router;
+mod scripts;
+pub mod whole_replica;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coterie_cluster::topology;
+use coterie_order::Term;
+use coterie_protocol::{PartitionId, Request};
+use coterie_replication::peers::OWN;
+use coterie_replication::{EpochGuard, Peer, Replication, Routes};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::attempt::{Context, Found};
+use crate::batch::Batch;
+use crate::delay::{Delay, LEADER_WAITS_MAX};
+use crate::forward::batching;
+use crate::node::Node;
+use crate::node::outstanding::{Order, Step, Subject};
+use crate::reply::{self, Status};
+use crate::session::{Session, multi};
+use crate::spec::{Categories, CommandSpec, Flags, Handler};
+use crate::{CommandError, distributed};
+use follower::{FollowerReads, Freshness};
+use router::{Levels, Router, Way, not_led};
+
+/// Maximum number of times that a request waits for the replica that its partition moves to.
+const WAITS_MAX: u8 = 100;
+/// Number of times that a publisher gives way to the other traffic of a link.
+const PUBLISHER_WAITS: u8 = 20;
+/// How long requests wait for a leader while too few replicas can be reached to have one.
+const HOPELESS_AFTER: Duration = Duration::from_millis(50);
+/// Time after its start in which a node expects its links to come up, in milliseconds.
+const CONNECTED_WITHIN_MS: u64 = 5000;
+
+/// How a request is executed.
+pub(crate) enum Routed {
+    /// On this node. In a cluster, with its partition and the quorums that it must reach.
+    Here(Option<(PartitionId, Levels)>),
+    /// On another node, or in parts. With the order that it keeps among the connection's requests.
+    Elsewhere(Way, Order),
+    /// Not yet: it has to be routed again after this delay.
+    Later(Delay),
+}
+
+/// Routes a request of a connection. It may have to wait for earlier requests of the connection that are outstanding.
+///
+/// # Errors
+/// The request can't be executed at the moment. Nothing was done.
+#[inline(always)]
+pub(crate) fn route(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    batch: &mut Batch,
+) -> Result<Routed, CommandError> {
+    let (Some((routes, guard)), Some(replication)) = (&batch.routes, node.replication()) else {
+        session.request.routed();
+        return Ok(Routed::Here(None));
+    };
+    if let Some((partition, term)) = as_leader(
+        replication,
+        routes,
+        session,
+        spec,
+        (request, batch.partition),
+    ) {
+        session.outstanding.hold(guard);
+        session.request.routed();
+        let levels = Levels {
+            term: Some(term),
+            ..Levels::default()
+        };
+        return Ok(Routed::Here(Some((partition, levels))));
+    }
+    if let Some(routed) = follower::route((node, replication), session, (spec, request), batch) {
+        return Ok(routed);
+    }
+    let (routes, guard) = batch
+        .routes
+        .as_ref()
+        .expect("a batch in a cluster has routes");
+    let routed = route_in_cluster(node, session, spec, request, (replication, routes, guard));
+    // Commands without keys and reads on this node take effect nowhere else.
+    let stays = matches!(spec.handler, Handler::Control(_))
+        || follower::is_plain_read(spec) && matches!(routed, Ok(Routed::Here(_)));
+    if spec.is_query() && spec.locks.is_all() {
+        session.follower_reads.note_query();
+    } else if !stays {
+        session.follower_reads.interrupt();
+    }
+    if !matches!(routed, Ok(Routed::Later(_))) {
+        session.request.routed();
+    }
+    routed
+}
+
+/// The part of [`Levels`] in which a request can differ from the previous one.
+#[derive(Clone, Copy)]
+pub(crate) struct Rerouted {
+    pub term: Option<Term>,
+}
+
+/// Routes a request on one key like the one that this node has just executed, without any lock. `None` if it needs [`route`].
+#[inline(always)]
+pub(crate) fn reroute(
+    cx: &mut Context<'_>,
+    (command, request): Found<'_>,
+    partition: PartitionId,
+    previous: &Levels,
+) -> Option<Rerouted> {
+    let (spec, session, request) = (command.spec, &mut *cx.session, (request, Some(partition)));
+    if previous.term.is_some() && previous.write.is_empty() {
+        let ((routes, _), replication) = (cx.batch.routes.as_ref()?, cx.node.replication()?);
+        let (_, term) = as_leader(replication, routes, session, spec, request)?;
+        return Some(Rerouted { term: Some(term) });
+    }
+    let has_index = |ticket| follower::has_index(cx.batch, ticket, partition);
+    let follows = previous.follower == Some(Freshness::Linearizable)
+        && follower::is_plain_read(spec)
+        && matches!(session.follower_reads, FollowerReads::Asked(ticket) if has_index(ticket));
+    follows.then_some(Rerouted { term: None })
+}
+
+#[inline(never)]
+fn route_in_cluster(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    (replication, routes, guard): (&Replication, &Routes, &Arc<EpochGuard>),
+) -> Result<Routed, CommandError> {
+    if messages::follows_writes(node, routes, session, spec, request) {
+        return Ok(Routed::Later(Delay::EarlierReplies));
+    }
+    match spec.handler {
+        Handler::Data(_) | Handler::Script(_) => {}
+        // A deferred write changes keys only by commands of its own, which are routed.
+        Handler::Deferred(_) if spec.flags.contains(Flags::WRITE) => return Ok(Routed::Here(None)),
+        Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
+        // Transaction commands route the commands of the transaction themselves.
+        Handler::Unit(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
+        _ if session.outstanding.orders_commands() && may_affect_requests(spec) => {
+            return Ok(Routed::Later(Delay::EarlierReplies));
+        }
+        // A write whose changes are discarded is executed again: with the same settings, and before a `WAIT` asks for it.
+        _ if !session.outstanding.led.is_empty()
+            && (matches!(spec.handler, Handler::Deferred(_))
+                || multi::flags(session, spec).contains(Flags::ABOUT_CONNECTION)) =>
+        {
+            return Ok(Routed::Later(Delay::EarlierReplies));
+        }
+        // A publisher that outran a link would lose messages, and starve the replication that shares the link.
+        _ if is_congested(node, spec, request, session.request.waits < PUBLISHER_WAITS) => {
+            session.request.waits = PUBLISHER_WAITS.min(session.request.waits + 1);
+            return Ok(Routed::Later(Delay::Leader));
+        }
+        _ => return Ok(Routed::Here(None)),
+    }
+    if session.outstanding.woken.is_some() {
+        return Ok(Routed::Later(Delay::EarlierReplies));
+    }
+    // Fast path for caches: a read that this node answers alone needs none of the following checks.
+    if spec.flags.contains(Flags::READONLY)
+        && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && !matches!(spec.handler, Handler::Script(_))
+        && !session.outstanding.orders_commands()
+    {
+        let local =
+            session.origin.consistency.local_reads && session.origin.consistency.read.is_none();
+        let level = local.then_some(topology::Quorum::Count(1));
+        let level = level.or(session.origin.consistency.read);
+        if routes.answers_all_reads(session.origin.database, level) {
+            return Ok(Routed::Here(None));
+        }
+    }
+    let router = Router {
+        node,
+        replication,
+        routes,
+        session,
+    };
+    let way = match router.route(spec, request) {
+        Err(error) if !session.origin.client.is_patient() => return Err(refuse(session, error)),
+        Err(error)
+            if matches!(error, CommandError::NotLed)
+                && may_wait(replication, routes, session, spec, request)
+                || is_connecting(&router, &error, spec, request) =>
+        {
+            if session.origin.forwarded {
+                return Err(not_led(&session.origin));
+            }
+            session.request.waits += 1;
+            let key = spec.keys.of(request).next().unwrap_or_default();
+            let partition = node.engine.store().partition_of(key);
+            return Ok(Routed::Later(Delay::Election(partition)));
+        }
+        Err(_) if session.request.waits < WAITS_MAX && is_moving(node, routes, spec, request) => {
+            session.request.waits += 1;
+            return Ok(Routed::Later(Delay::Moving));
+        }
+        Err(error) if session.request.waits >= WAITS_MAX => return Err(refuse(session, error)),
+        routed => routed?,
+    };
+    let (partition, writes, executor) = match &way {
+        Way::Here(partition, levels) => (*partition, !levels.write.is_empty(), 0),
+        Way::Forward(partition, peer) => (*partition, spec.flags.is_write(), peer.index),
+        Way::Parts => return Ok(Routed::Elsewhere(way, Order::default())),
+    };
+    if writes && executor != 0 && messages::follows_messages(node, routes, session, spec) {
+        return Ok(Routed::Later(Delay::EarlierReplies));
+    }
+    let step = Step {
+        writes,
+        node: executor,
+    };
+    let may_conflict = executor != 0 || session.outstanding.orders_commands();
+    let order = Order {
+        is_batched: matches!(&way, Way::Forward(_, peer)
+            if batching::takes(replication, session, (spec, request), (partition, peer))),
+        is_sequential: may_conflict && batching::is_sequential(routes, session.origin.database),
+    };
+    if may_conflict
+        && (session.outstanding).must_wait(&subject_of(spec, request, partition), step, order)
+    {
+        return Ok(Routed::Later(Delay::EarlierReplies));
+    }
+    if scripts::must_wait(&session.outstanding, (spec, request), partition) {
+        return Ok(Routed::Later(Delay::EarlierReplies));
+    }
+    if scripts::may_come_back(spec)
+        && executor != 0
+        && !order.is_sequential
+        && distributed::takes_over(node, &session.origin, request)
+    {
+        scripts::note(&mut session.outstanding, (spec, request), partition);
+    }
+    session.outstanding.hold(guard);
+    Ok(match way {
+        Way::Here(partition, levels) => Routed::Here(Some((partition, levels))),
+        way => Routed::Elsewhere(way, order),
+    })
+}
+
+/// Returns the error of a request that waits no longer. If it lacks replicas, the client's next ones don't wait either.
+#[cold]
+fn refuse(session: &Session, error: CommandError) -> CommandError {
+    let origin = &session.origin;
+    // All requests of another node have the same client here.
+    if !origin.forwarded && Status::of(&reply::error(origin.resp, &error.to_line())).lacks_quorum()
+    {
+        origin.client.lose_patience();
+    }
+    error
+}
+
+/// Returns whether a command without keys may change what outstanding requests depend on, such as the selected database or
+/// the scripts. They may not have been sent yet, and may be retried.
+fn may_affect_requests(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::ABOUT_CONNECTION) || !spec.flags.contains(Flags::FAST)
+}
+
+/// Fast path for the most common requests: those on one key at the default level, in a partition that this node leads.
+#[inline(always)]
+fn as_leader(
+    replication: &Replication,
+    routes: &Routes,
+    session: &Session,
+    spec: &CommandSpec,
+    (request, partition): (Request<'_>, Option<PartitionId>),
+) -> Option<(PartitionId, Term)> {
+    let (store, origin) = (replication.engine.store(), &session.origin);
+    let (consistency, policy) = (&origin.consistency, || routes.policy(origin.database));
+    let writes = spec.flags.contains(Flags::WRITE);
+    let is_usual_level = if writes {
+        consistency.write.unwrap_or_else(|| policy().write_quorum) == topology::Quorum::Majority
+    } else if spec.flags.contains(Flags::READONLY) {
+        consistency.read.unwrap_or_else(|| policy().read_quorum) != topology::Quorum::All
+    } else {
+        return None;
+    };
+    let is_usual = is_usual_level
+        && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && matches!(spec.handler, Handler::Data(_))
+        && !spec.locks.is_all()
+        && !session.outstanding.orders_commands()
+        && !store.is_merging();
+    let index = spec.keys.single().filter(|_| is_usual)?;
+    let partition = partition.or_else(|| Some(store.partition_of(request.get(index)?)))?;
+    let term = replication.ordered.leaders.term(partition);
+    let leads = replication.ordered.leaders.is_ready(partition)
+        && Some(term.leader()) == replication.actor();
+    // Otherwise the write may have to be refused.
+    let has_replicas = || (replication.peers).were_live(routes.route(partition).all_holders());
+    (leads && (!writes || has_replicas())).then_some((partition, term))
+}
+
+/// Returns whether a request can wait for a leader.
+fn may_wait(
+    replication: &Replication,
+    routes: &Routes,
+    session: &Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> bool {
+    let is_over = |deadline| tokio::time::Instant::now() >= deadline;
+    let key = spec.keys.of(request).next().unwrap_or_default();
+    let partition = replication.engine.store().partition_of(key);
+    let sets = routes.route(partition).sets();
+    let has_majority = sets.have_majority(replication.peers.in_reach(sets.all()));
+    let lacking_for = replication
+        .ordered
+        .leaders
+        .lacks_majority(partition, !has_majority);
+    lacking_for < HOPELESS_AFTER + replication.transport.round_trips(4)
+        && session.request.waits < LEADER_WAITS_MAX
+        && !session.origin.deadline.is_some_and(is_over)
+}
+
+/// Returns whether a request was refused because this node has just started, and has yet to reach the partition's replicas.
+fn is_connecting(
+    router: &Router<'_>,
+    error: &CommandError,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> bool {
+    let Router {
+        node,
+        replication,
+        routes,
+        session,
+    } = router;
+    let key = spec.keys.of(request).next().unwrap_or_default();
+    let partition = node.engine.store().partition_of(key);
+    let holders = routes.route(partition).all_holders();
+    let is_unreached = |peer: &Arc<Peer>| {
+        peer.bit() & holders != 0 && peer.link().is_none_or(|it| it.connects() == 0)
+    };
+    node.now_ms().abs_diff(node.started_ms) < CONNECTED_WITHIN_MS
+        && session.request.waits < LEADER_WAITS_MAX
+        && holders & OWN == 0
+        && Status::of(&reply::error(session.origin.resp, &error.to_line())).lacks_quorum()
+        && (replication.ordered.leaders.term(partition) == Term::ZERO
+            || replication.peers.all().iter().any(is_unreached))
+}
+
+/// Returns whether the partition of a request's first key is moving to other replicas.
+fn is_moving(node: &Node, routes: &Routes, spec: &CommandSpec, request: Request<'_>) -> bool {
+    let key = spec.keys.of(request).next();
+    key.is_some_and(|key| {
+        let partition = node.engine.store().partition_of(key);
+        !routes.route(partition).is_settled()
+    })
+}
+
+/// Returns the subject of a command. Commands with the same subject keep their order.
+pub(crate) fn subject_of(
+    spec: &CommandSpec,
+    request: Request<'_>,
+    partition: PartitionId,
+) -> Subject {
+    let mut keys = spec.keys.of(request);
+    // Scripts and `SORT … BY` may use keys that they don't name.
+    let is_exact = keys.len() == 1
+        && !matches!(spec.handler, Handler::Script(_))
+        && !spec.locks.covers_everything(request);
+    let key = keys.next().filter(|_| is_exact);
+    Subject {
+        partition,
+        key: key.map(xxh3_64),
+    }
+}
+
+/// Returns whether a request publishes a message for which the links to other nodes have too little room.
+fn is_congested(node: &Node, spec: &CommandSpec, request: Request<'_>, gives_way: bool) -> bool {
+    // A shard channel is routed like a key.
+    let is_shard = !spec.key_specs.is_empty();
+    spec.flags.contains(Flags::PUBSUB | Flags::MAY_REPLICATE)
+        && node.is_congested(is_shard, request.arg(1), gives_way)
+}

@@ -1,0 +1,307 @@
+//! State of a connection's transaction: queued commands, watched keys.
+
+use std::sync::{Arc, OnceLock};
+
+use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
+use coterie_protocol::internal::unit::Unit;
+use coterie_protocol::text::parse_u64;
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
+
+use super::{Origin, ReplyMode, Session};
+use crate::admission::permissions::is_allowed;
+use crate::batch::Batch;
+use crate::forward::batching;
+use crate::forward::time_limit::request_bytes;
+use crate::node::Node;
+use crate::node::reply_memory::SPARE_BYTES;
+use crate::routing::router::check_queued;
+use crate::spec::{CommandSpec, Databases, Flags, Handler};
+use crate::table::{self, Command};
+use crate::{CommandError, CommandResult};
+
+/// Commands that were queued since `MULTI`.
+#[derive(Default)]
+pub struct Queue {
+    /// The commands, all of which are valid.
+    pub commands: Vec<Queued>,
+    /// Whether a command was refused, so that `EXEC` will be refused, too.
+    pub failed: bool,
+    /// Partition of the commands' keys in a cluster; `None` if they have none so far.
+    pub partition: Option<PartitionId>,
+    /// The database that its last valid `SELECT` names.
+    pub(crate) selected: Option<DatabaseId>,
+    flags: Option<Flags>,
+    bytes: usize,
+    memory: Option<Reservation>,
+}
+
+/// A command that waits for `EXEC`.
+pub struct Queued {
+    /// The command's entry in the table.
+    pub command: &'static Command,
+    request: OwnedRequest,
+}
+
+impl Queued {
+    /// Returns the description of the command.
+    pub fn spec(&self) -> &'static CommandSpec {
+        self.command.spec
+    }
+
+    /// Returns the arguments.
+    pub fn request(&self) -> Request<'_> {
+        self.request.request()
+    }
+}
+
+impl Queue {
+    /// Queues a command.
+    pub fn push(&mut self, command: &'static Command, request: Request<'_>) {
+        self.flags = Some(self.flags().union(command.spec.flags));
+        if self.failed {
+            // They will not be executed.
+            return;
+        }
+        let request = OwnedRequest::from(request);
+        self.bytes += size_of::<Queued>() + request.allocated_bytes();
+        self.commands.push(Queued { command, request });
+    }
+
+    /// Reserves working memory for the queue with one more request.
+    fn reserve(&mut self, node: &Node, request: Request<'_>) -> CommandResult {
+        let (pool, bytes) = (
+            node.engine.working_memory(),
+            self.bytes + request_bytes(request),
+        );
+        if bytes > SMALL_BYTES && !self.failed {
+            let memory = self
+                .memory
+                .get_or_insert_with(|| pool.reservation(Consumer::Client));
+            match request_bytes(request) > 2 * SPARE_BYTES {
+                // It was admitted on its arrival, and its buffer is freed only once it is queued.
+                true => memory.try_overdraw(bytes)?,
+                false => memory.try_resize(bytes)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the union of all commands' flags.
+    pub fn flags(&self) -> Flags {
+        self.flags.unwrap_or(Flags::empty())
+    }
+
+    /// Returns the memory of the queue, in bytes.
+    pub fn allocated_bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// A key that was watched for the next `EXEC`.
+pub struct Watched {
+    /// Its database.
+    pub database: DatabaseId,
+    /// Its name.
+    pub key: Vec<u8>,
+    /// Fingerprint at the time of `WATCH`.
+    pub seen: Seen,
+}
+
+/// A key's fingerprint; see [`coterie_engine::Transaction::fingerprint`].
+pub enum Seen {
+    /// Fingerprint on this node.
+    Here(u64),
+    /// Fingerprint on the node that executes the transaction; empty until that node has answered.
+    There(Arc<OnceLock<u64>>),
+}
+
+impl Seen {
+    /// Returns the fingerprint; `None` if it is unknown.
+    pub fn fingerprint(&self) -> Option<u64> {
+        match self {
+            Seen::Here(fingerprint) => Some(*fingerprint),
+            Seen::There(answered) => answered.get().copied(),
+        }
+    }
+}
+
+/// Returns whether a command is queued instead of executed.
+pub fn is_queued(session: &Session, spec: &CommandSpec) -> bool {
+    let at_once = Flags::ENDS_MULTI | Flags::REFUSES_MULTI;
+    session.queue.is_some() && !spec.flags.intersects(at_once)
+}
+
+/// Returns whether a command executes the queued ones.
+pub(crate) fn is_exec(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::ENDS_MULTI) && matches!(spec.handler, Handler::Unit(_))
+}
+
+/// Returns the flags of everything that a command executes: for `EXEC`, including those of the queued commands.
+pub fn flags(session: &Session, spec: &CommandSpec) -> Flags {
+    match &session.queue {
+        Some(queue) if is_exec(spec) => spec.flags.union(queue.flags()),
+        _ => spec.flags,
+    }
+}
+
+/// Queues a command, and replies with `QUEUED`.
+///
+/// # Errors
+/// The command can't be part of this transaction.
+pub fn enqueue(
+    node: &Node,
+    session: &mut Session,
+    command: &'static Command,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+    batch: &Batch,
+) -> CommandResult {
+    let resp = session.origin.resp;
+    // The queue is shared only while it is executed.
+    if batch.routes.is_some()
+        && let Some(queue) = &session.queue
+    {
+        let partition = check_queued(node, session, queue, command.spec, request)?;
+        if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+            queue.partition = partition;
+        }
+    }
+    if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+        queue.reserve(node, request)?;
+        queue.push(command, request);
+        if command.spec.flags.contains(Flags::ABOUT_CONNECTION)
+            && command.spec.databases == Databases::Selects
+        {
+            queue.selected = database_in(node, request.arg(1)).or(queue.selected);
+        }
+    }
+    ReplyWriter::new(out, resp).simple("QUEUED");
+    Ok(())
+}
+
+/// Handles the refusal of a command: `EXEC` will fail. Returns the error to send instead of `error`, if there is one.
+pub fn refused(
+    session: &mut Session,
+    spec: Option<&CommandSpec>,
+    error: &CommandError,
+) -> Option<CommandError> {
+    if spec.is_some_and(is_exec) {
+        session.end_transaction();
+        let line = error.to_line();
+        let line = line.strip_prefix(b"ERR ").unwrap_or(&line);
+        let before = b"EXECABORT Transaction discarded because of: ";
+        return Some(CommandError::Bytes([before.as_slice(), line].concat()));
+    }
+    if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
+        queue.failed = true;
+        if error.lacks_memory() {
+            (queue.commands, queue.bytes, queue.memory) = (Vec::new(), 0, None);
+        }
+    }
+    None
+}
+
+/// Command that executes a transaction in a cluster. Its arguments are a [`Unit`] and then all keys.
+pub const UNIT: &str = "coterie.unit";
+
+/// Returns whether a command is the [`UNIT`].
+pub(crate) fn is_unit(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::INTERNAL) && matches!(spec.handler, Handler::Unit(_))
+}
+
+/// Returns whether a request is a [`UNIT`].
+pub(crate) fn is_unit_request(request: Request<'_>) -> bool {
+    table::find(request).is_ok_and(|it| is_unit(it.spec))
+}
+
+/// Returns the commands of a [`UNIT`]; `None` for any other request.
+pub fn commands_of_unit(request: Request<'_>) -> Option<Vec<OwnedRequest>> {
+    let encoded = request
+        .get(1)
+        .filter(|_| request.name() == UNIT.as_bytes())?;
+    let unit = Unit::decode(encoded).ok()?;
+    Some(Vec::from_iter(
+        unit.requests.iter().map(|it| OwnedRequest::new(it)),
+    ))
+}
+
+impl Session {
+    /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] that was made of its `EXEC`.
+    pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {
+        let mut session = Session::for_part(origin.clone());
+        session.origin.internal |= is_unit_request(request);
+        session
+    }
+}
+
+/// Returns the [`UNIT`] whose reply is that of the session's `EXEC`. That takes one leader for all keys, and only commands on
+/// keys that leave nothing to do for the client's node.
+pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<OwnedRequest> {
+    let ((routes, _), queue) = (batch.routes.as_ref()?, session.queue.as_ref()?);
+    let is_on_keys = |it: &Queued| {
+        matches!(it.spec().handler, Handler::Data(_))
+            && it.spec().keys.of(it.request()).len() > 0
+            && !it.spec().locks.covers_everything(it.request())
+            && is_allowed(node, session, it.command, it.request())
+    };
+    let (database, leaders) = (
+        session.origin.database,
+        &node.replication()?.ordered.leaders,
+    );
+    let is_plain = routes.is_one_keyspace(database)
+        && !node.engine.store().is_merging()
+        && !batch.config.redirects()
+        && session.tracking.is_none()
+&& session.watched.iter().all(|it| it.database == database)
+        && session.reply_mode == ReplyMode::On
+        && !(queue.failed || queue.commands.is_empty())
+        // In a forwarded batch, the leader would log the replies of reads. A large request is not batched anyway.
+        && (queue.flags().is_write() || leaders.is_ready(PartitionId(0)))
+        && queue.bytes < batching::BYTES_MAX
+        && queue.commands.iter().all(is_on_keys);
+    is_plain.then(|| encode_unit(&session.watched, &queue.commands))
+}
+
+/// Returns the [`UNIT`] of one command, in which that does not block.
+pub(crate) fn unit_of(command: &'static Command, request: OwnedRequest) -> OwnedRequest {
+    encode_unit(&[], &[Queued { command, request }])
+}
+
+fn encode_unit(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
+    // A key without a fingerprint is not watched, since its `WATCH` has failed.
+    let watched = watched
+        .iter()
+        .filter_map(|it| Some((&it.key[..], it.seen.fingerprint()?)));
+    let requests = commands.iter().map(|it| it.request().iter().collect());
+    let unit = Unit {
+        watched: watched.collect(),
+        requests: requests.collect(),
+    };
+    let encoded = unit.encode();
+    let mut words = vec![UNIT.as_bytes(), &encoded];
+    words.extend(unit.watched.iter().map(|it| it.0));
+    words.extend(
+        commands
+            .iter()
+            .flat_map(|it| it.spec().keys.of(it.request())),
+    );
+    OwnedRequest::new(&words)
+}
+
+/// Begins a request within a unit that stands for a watched key of another database: number, key and fingerprint follow.
+pub const WATCHED: &[u8] = b"\0WATCHED";
+
+/// Reads a request that begins with [`WATCHED`].
+pub fn watched_state<'r>(
+    node: &Node,
+    request: Request<'r>,
+) -> Option<(DatabaseId, &'r [u8], Option<u64>)> {
+    let database = database_in(node, request.get(1)?)?;
+    Some((database, request.get(2)?, parse_u64(request.get(3)?)))
+}
+
+/// Returns the database that a word names, if the node has it.
+fn database_in(node: &Node, word: &[u8]) -> Option<DatabaseId> {
+    let number = parse_u64(word).filter(|it| *it < u64::from(node.engine.store().databases()))?;
+    Some(DatabaseId(number as u16))
+}

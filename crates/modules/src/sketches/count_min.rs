@@ -1,0 +1,71 @@
+//! Command table of count-min sketches.
+
+use coterie_executor::spec::{
+    Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, Keys, Positions, command,
+    double, integer,
+};
+use coterie_sketches::count_min::commands;
+
+use super::{DESTINATION, INCREMENTS, ITEMS, SOURCES};
+use crate::host::{run, run_on_keys};
+
+const BY_ITEM: &str = "O(D) for each item, D being the depth";
+
+/// Common properties of these commands.
+const COUNT_MIN: CommandSpec = CommandSpec::NEW
+    .categories(&[Categories::CMS])
+    .group("cms")
+    .since("8.0.0");
+
+pub static COMMANDS: &[CommandSpec] = &[
+    command("cms.incrby", -4, COUNT_MIN)
+        .handler(Handler::Data(|call| run(call, commands::incrby)))
+        .summary("Raises the counts of items in a count-min sketch.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, INCREMENTS]),
+    command("cms.info", 2, COUNT_MIN)
+        .handler(Handler::Data(|call| run(call, commands::info)))
+        .summary("Returns the dimensions and the total of a count-min sketch.")
+        .flags(&[Flags::READONLY, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .arguments(&[KEY]),
+    command("cms.initbydim", 4, COUNT_MIN)
+        .handler(Handler::Data(|call| run(call, commands::initbydim)))
+        .summary("Creates a count-min sketch with a width and a depth.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY, integer("width"), integer("depth")]),
+    command("cms.initbyprob", 4, COUNT_MIN)
+        .handler(Handler::Data(|call| run(call, commands::initbyprob)))
+        .summary("Creates a count-min sketch for an error and the probability of exceeding it.")
+        .flags(&[Flags::GROWS, Flags::FAST])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .arguments(&[KEY, double("error"), double("probability")]),
+    command("cms.merge", -4, COUNT_MIN)
+        .handler(Handler::Data(|call| run_on_keys(call, commands::merge)))
+        .summary("Sets a count-min sketch to the weighted sum of others.")
+        .flags(&[Flags::GROWS])
+        .key_specs(&[
+            KeySpec::first(KeyFlags::UPDATES),
+            KeySpec::counted(KeyFlags::READS, 2),
+        ])
+        .positions(Keys::Found(|request| {
+            Positions::counted(request, 2).after(1)
+        }))
+        .complexity("O(N), N being the number of counters in all sources")
+        .arguments(&[
+            DESTINATION,
+            integer("numkeys"),
+            SOURCES,
+            integer("weight").after("WEIGHTS").zero_or_more(),
+        ]),
+    command("cms.query", -3, COUNT_MIN)
+        .handler(Handler::Data(|call| run(call, commands::query)))
+        .summary("Estimates the counts of items in a count-min sketch.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, ITEMS]),
+];

@@ -1,0 +1,69 @@
+//! Takes forwarded calls from their queue, and prefetches the data of short batches together.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_executor::node::Node;
+use coterie_executor::prefetch::prepare;
+use coterie_protocol::internal::batch::{Call, queue_of};
+use coterie_store::{PREFETCH_KEYS, Prefetch, Store};
+use tokio::sync::mpsc;
+
+/// Longer calls are not decoded twice for a prefetch.
+const SHORT_BYTES: usize = 512;
+
+pub(super) struct Received {
+    pub from: Arc<Inbound>,
+    pub call: CallId,
+    pub body: Bytes,
+}
+
+pub(super) struct Incoming {
+    queue: mpsc::Receiver<Received>,
+    /// The next one is last.
+    prefetched: Vec<Received>,
+}
+
+impl Incoming {
+    pub fn new(queue: mpsc::Receiver<Received>) -> Self {
+        Incoming {
+            queue,
+            prefetched: Vec::new(),
+        }
+    }
+
+    pub fn queued(&self) -> usize {
+        self.queue.len() + self.prefetched.len()
+    }
+
+    pub async fn next(&mut self, node: &Node) -> Option<Received> {
+        if self.prefetched.is_empty()
+            && self
+                .queue
+                .recv_many(&mut self.prefetched, PREFETCH_KEYS)
+                .await
+                > 1
+        {
+            self.prefetched
+                .iter()
+                .for_each(|it| announce(node.engine.store(), &it.body));
+            Prefetch::catch_up(node.engine.store());
+            self.prefetched.reverse();
+        }
+        self.prefetched.pop()
+    }
+}
+
+/// Notes the keys of a batch with a single request, which has no others to share its waits for memory with.
+fn announce(store: &Store, body: &[u8]) {
+    if body.len() <= SHORT_BYTES
+        && queue_of(body).is_some()
+        && let Ok(call) = Call::decode(body)
+        && call.items.len() == 1
+    {
+        let mut keys = Prefetch::new(store);
+        prepare(&mut keys, call.head.execute.database, call.request(0));
+        keys.postpone();
+    }
+}

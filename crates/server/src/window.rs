@@ -1,0 +1,163 @@
+//! Scans the next requests of a pipeline before the first is executed, so that their data is prefetched together.
+
+use std::cell::Cell;
+use std::ops::Range;
+
+use coterie_executor::prefetch::{Prepared, locate, prepare};
+use coterie_executor::spec::Handler;
+use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
+use coterie_store::{PREFETCH_KEYS, Prefetch, Store};
+
+/// Only requests within this many bytes are scanned ahead: one that is not executed at once is scanned again.
+pub(crate) const AHEAD_BYTES: usize = 64 * 1024;
+
+/// Longer requests are not scanned twice for a prefetch.
+const SINGLE_BYTES: usize = 512;
+
+thread_local!(static SPARE: Cell<Vec<Scanned>> = const { Cell::new(Vec::new()) });
+
+#[derive(Default)]
+struct Scanned {
+    scanner: Scanner,
+    bytes: usize,
+    prepared: Prepared,
+}
+
+/// Whole requests at the start of a connection's input. Its memory belongs to the thread, so idle connections have none.
+pub struct Window(Vec<Scanned>);
+
+impl Window {
+    pub fn new() -> Self {
+        let mut requests = SPARE.take();
+        requests.resize_with(PREFETCH_KEYS, Scanned::default);
+        Window(requests)
+    }
+
+    /// Scans requests, prefetches their data, and returns their number. `first` remembers how far an incomplete request
+    /// at the start was scanned.
+    ///
+    /// # Errors
+    /// The first request is malformed. Later ones end the window.
+    pub fn fill(
+        &mut self,
+        first: &mut Scanner,
+        input: &[u8],
+        limits: &Limits,
+        (store, database): (&Store, DatabaseId),
+        are_forwarded: impl FnOnce() -> bool,
+    ) -> Result<usize, ProtocolError> {
+        let Some(mut end) = first.scan(input, limits)? else {
+            return Ok(0);
+        };
+        let request = first.request(input);
+        self.0[0].bytes = end;
+        if end == input.len() && request.len() <= 3 {
+            // There is nothing for a wait to overlap with.
+            self.0[0].prepared = locate(store, request);
+            return Ok(1);
+        }
+        let (mut keys, mut count) = (Prefetch::new(store), 1);
+        let are_forwarded = are_forwarded();
+        self.0[0].prepared = match are_forwarded {
+            true => locate(store, request),
+            false => prepare(&mut keys, database, request),
+        };
+        let handler = self.0[0].prepared.command.map(|it| &it.spec.handler);
+        if matches!(handler, Some(Handler::Deferred(_))) {
+            // It ends the batch, so later requests would be scanned again.
+            keys.finish();
+            return Ok(1);
+        }
+        for Scanned {
+            scanner,
+            bytes,
+            prepared,
+        } in &mut self.0[1..]
+        {
+            let rest = input
+                .get(end..input.len().min(AHEAD_BYTES))
+                .unwrap_or_default();
+            if rest.is_empty() || keys.is_full() {
+                break;
+            }
+            let Ok(Some(length)) = scanner.scan(rest, limits) else {
+                *scanner = Scanner::new();
+                break;
+            };
+            (*bytes, end, count) = (length, end + length, count + 1);
+            *prepared = match are_forwarded {
+                true => locate(store, scanner.request(rest)),
+                false => prepare(&mut keys, database, scanner.request(rest)),
+            };
+        }
+        keys.finish();
+        Ok(count)
+    }
+
+    /// If the input is one short request, leaves its keys to be prefetched with those of other connections. Returns
+    /// whether it is.
+    pub fn announce(input: &[u8], (store, database): (&Store, DatabaseId)) -> bool {
+        if input.len() > SINGLE_BYTES {
+            return false;
+        }
+        let mut window = Window::new();
+        let scanner = &mut window.0[0].scanner;
+        let Ok(Some(length)) = scanner.scan(input, &Limits::default()) else {
+            *scanner = Scanner::new();
+            return false;
+        };
+        if length < input.len() {
+            return false;
+        }
+        let mut keys = Prefetch::new(store);
+        prepare(&mut keys, database, scanner.request(input));
+        keys.postpone();
+        true
+    }
+
+    /// Returns the size of some requests in bytes.
+    pub fn bytes(&self, indices: Range<usize>) -> usize {
+        self.0[indices].iter().map(|scanned| scanned.bytes).sum()
+    }
+
+    /// Returns some requests. `input` begins with the first of them.
+    #[inline]
+    pub fn requests<'a>(
+        &'a self,
+        indices: Range<usize>,
+        first: &'a Scanner,
+        mut input: &'a [u8],
+    ) -> impl Iterator<Item = (Request<'a>, Prepared)> {
+        let mut first = (indices.start == 0).then_some(first);
+        self.0[indices].iter().map(
+            #[inline(always)]
+            move |scanned| {
+                let bytes;
+                (bytes, input) = input.split_at(scanned.bytes);
+                (
+                    first.take().unwrap_or(&scanned.scanner).request(bytes),
+                    scanned.prepared,
+                )
+            },
+        )
+    }
+
+    /// Returns a request and its size in bytes. `input` begins with it.
+    #[inline(always)]
+    pub fn request<'a>(
+        &'a self,
+        index: usize,
+        first: &'a Scanner,
+        input: &'a [u8],
+    ) -> (Request<'a>, Prepared, usize) {
+        let only = self.requests(index..index + 1, first, input).next();
+        let (request, prepared) = only.expect("the range has one index");
+        (request, prepared, self.0[index].bytes)
+    }
+}
+
+impl Drop for Window {
+    fn drop(&mut self) {
+        SPARE.set(std::mem::take(&mut self.0));
+    }
+}

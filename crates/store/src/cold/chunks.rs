@@ -1,0 +1,130 @@
+//! The chunks of module values, each of which goes to disk as a shelf of its own.
+
+use coterie_disk::tier::Address;
+use coterie_protocol::DatabaseId;
+use coterie_types::chunks::{Chunk, Chunks};
+
+use super::{ColdError, Wait};
+use crate::module::unshared;
+use crate::{ColdShelf, Entry, Partition, ShelfCopy};
+
+/// A smaller chunk saves little beside its stub.
+const WORTHWHILE_BYTES: usize = 512;
+/// A value with less in its chunks frees more memory if it goes as a whole.
+const LONG_BYTES: usize = 16 << 10;
+
+/// Returns resident copies of chunks. The cold ones don't stay loaded. Blocks.
+pub(crate) fn read_chunks(chunks: &[&Chunk]) -> Result<Vec<Chunk>, ColdError> {
+    let mut all = Vec::with_capacity(chunks.len());
+    for batch in chunks.chunks(ColdShelf::BATCH) {
+        let cold = Vec::from_iter(batch.iter().copied().filter_map(ColdShelf::of));
+        let _loaded = ColdShelf::preload_chunks(&cold);
+        for &chunk in batch {
+            all.push(match ColdShelf::of(chunk) {
+                Some(cold) => cold.read_chunk(Wait::Block)?,
+                None => chunk.clone(),
+            });
+        }
+    }
+    Ok(all)
+}
+
+impl Entry {
+    /// The chunks of a module value that is not a stub.
+    #[inline]
+    pub(super) fn own_chunks(&self) -> Option<&Chunks> {
+        self.own_module()?.chunks()
+    }
+
+    fn chunk_at(&self, first: u64) -> Option<&Chunk> {
+        self.own_chunks()?.overlapping(first..=first).next()
+    }
+
+    pub(super) fn cold_chunks(&self) -> impl Iterator<Item = &ColdShelf> {
+        let chunks = self.own_chunks().into_iter();
+        chunks.flat_map(|it| {
+            it.starting_at(0)
+                .filter_map(ColdShelf::of)
+                .take(it.cold_len())
+        })
+    }
+
+    pub(super) fn goes_by_chunk(&self) -> bool {
+        self.own_chunks().is_some_and(|it| {
+            it.cold_len() > 0
+                || it.length() >= LONG_BYTES.max(it.len() * WORTHWHILE_BYTES)
+                || self.stays_in_memory()
+        })
+    }
+
+    pub(super) fn stays_in_memory(&self) -> bool {
+        self.own_module().is_some_and(|it| it.stays_in_memory())
+    }
+
+    /// Copies of the resident chunks that are worthwhile or have `bytes_min`, mostly from the oldest on.
+    pub(super) fn chunk_copies(&self, bytes_min: usize) -> impl Iterator<Item = ShelfCopy> {
+        let resident = self.own_chunks().into_iter().flat_map(|chunks| {
+            // The cold ones usually come first, and are then never visited.
+            let all = chunks
+                .starting_at(chunks.cold_len())
+                .chain(chunks.starting_at(0));
+            all.filter(|it| !it.is_cold())
+                .take(chunks.len() - chunks.cold_len())
+        });
+        resident.filter_map(move |it| ShelfCopy::of_chunk(it, bytes_min.min(WORTHWHILE_BYTES)))
+    }
+
+    /// Inserts a chunk in place of its other form. Snapshots keep that. The caller must update the memory account.
+    fn set_chunk(&mut self, chunk: Chunk) -> Option<()> {
+        unshared(self.module_mut()?)?.chunks_mut()?.insert(chunk);
+        Some(())
+    }
+
+    /// Gives those cold chunks another stub for which there is one. O(chunks).
+    pub(crate) fn replace_cold_chunks(
+        &mut self,
+        other: impl FnMut(&ColdShelf) -> Option<ColdShelf>,
+    ) {
+        for cold in Vec::from_iter(self.cold_chunks().filter_map(other)) {
+            self.set_chunk(cold.into_chunk());
+        }
+    }
+
+    /// Makes all chunks resident.
+    pub(super) fn promote_chunks(&mut self, wait: Wait) -> Result<(), ColdError> {
+        let read: Result<Vec<_>, _> = self.cold_chunks().map(|it| it.read_chunk(wait)).collect();
+        for chunk in read? {
+            self.set_chunk(chunk);
+        }
+        Ok(())
+    }
+}
+
+impl Partition {
+    /// Returns whether the key has a value with chunks.
+    pub(super) fn set_chunk(&mut self, database: DatabaseId, key: &[u8], chunk: Chunk) -> bool {
+        self.convert(database, key, |it| it.set_chunk(chunk))
+            .flatten()
+            .is_some()
+    }
+
+    /// Returns whether a key still has a resident chunk. Its database may have become eventually consistent, where chunks stay.
+    pub(super) fn has_spillable(&self, database: DatabaseId, key: &[u8], chunk: &Chunk) -> bool {
+        let found = self
+            .find(database, key, 0)
+            .and_then(|it| it.chunk_at(chunk.first));
+        let outline = |it: &Chunk| (it.first, it.last, it.count, it.bytes().as_ptr());
+        !self.is_replicated()
+            && found.is_some_and(|it| !it.is_cold() && outline(it) == outline(chunk))
+    }
+
+    /// Returns the cold chunk that an entry has at an address.
+    pub(super) fn chunk_stored_at<'e>(
+        &self,
+        entry: &'e Entry,
+        address: Address,
+    ) -> Option<&'e ColdShelf> {
+        let first = self.cold.shared.shelves.get()?.chunk_at(address)?;
+        ColdShelf::of(entry.chunk_at(first)?).filter(|it| it.address() == address)
+    }
+}

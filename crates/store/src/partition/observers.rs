@@ -1,0 +1,142 @@
+//! The observers of a partition, and the one way in which they learn of an expiry.
+
+use coterie_protocol::{DatabaseId, Version};
+use smallvec::SmallVec;
+
+use super::journal::Journal;
+use super::unlogged::Unlogged;
+use super::walked::Walks;
+use crate::departed::{Departure, Expiry, ExpiryDetail, Noted};
+use crate::marks::Subscribers;
+use crate::tap::Tap;
+use crate::{Entry, Kind};
+
+/// Tentative work runs with the default, which tells nobody.
+#[derive(Default)]
+pub(crate) struct Observers {
+    /// Tells the changes to Redis replicas; `None` if there are none.
+    pub tap: Option<Box<Tap>>,
+    /// The details that are recorded in `departed`.
+    pub noted: Noted,
+    /// Keys that expired since the partition was locked.
+    pub departed: Vec<Expiry>,
+    pub unlogged: Unlogged,
+    pub(super) walks: Walks,
+    /// Numbers of keys and of hash fields that have expired since the start.
+    pub(super) counts: (u64, u64),
+    pub(super) journal: Option<Journal>,
+    /// In a scratch partition: the real observers and indexes.
+    pub(super) detached: Option<(Box<Observers>, Indexes)>,
+}
+
+type Indexes = Vec<(DatabaseId, Subscribers)>;
+
+/// The operation that has found something expired.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// A lookup or active expiry. Only these are counted and cause events, since a replay repeats the others.
+    Lookup,
+    Edit,
+    /// A write of the whole key, which replaces it for Redis replicas and checkpoints too.
+    Overwrite,
+}
+
+/// The removal of an expired key, or of expired fields.
+pub(super) struct Removal {
+    pub database: DatabaseId,
+    pub key: SmallVec<u8, 40>,
+    /// Version of the key's last change.
+    pub version: Version,
+    pub kind: Kind,
+    pub cause: Cause,
+    pub what: Departure,
+    /// Number of keys or fields that `INFO` counts.
+    pub count: u64,
+    pub detail: ExpiryDetail,
+}
+
+impl Removal {
+    #[cold]
+    pub fn of(database: DatabaseId, entry: &Entry, cause: Cause) -> Self {
+        Removal {
+            database,
+            key: SmallVec::from(entry.key()),
+            version: entry.version(),
+            kind: entry.kind(),
+            cause,
+            what: Departure::Key,
+            count: u64::from(cause == Cause::Lookup),
+            detail: ExpiryDetail::of_key(entry.expire_at().unwrap_or(0)),
+        }
+    }
+
+    /// Returns each field, or else `None` for the whole key.
+    pub fn parts(&self) -> impl Iterator<Item = Option<&[u8]>> {
+        let whole = (self.what == Departure::Key).then_some(None);
+        self.detail.fields.names().map(Some).chain(whole)
+    }
+}
+
+impl Observers {
+    /// Returns the observers for another part or half of the partition, which takes these keys.
+    pub fn split_off(&mut self, keys: &[&[u8]]) -> Observers {
+        Observers {
+            noted: self.noted,
+            unlogged: self.unlogged.split_off(keys),
+            ..Observers::default()
+        }
+    }
+
+    pub(super) fn wants_fields(&self) -> bool {
+        let is_recorded = self.tap.is_some() || self.journal.is_some();
+        is_recorded || self.noted.fields || self.unlogged.is_wanted()
+    }
+
+    pub(super) fn has_event(&self, removal: &Removal) -> bool {
+        self.noted.keys && removal.cause == Cause::Lookup
+    }
+
+    #[cold]
+    pub(super) fn note(&mut self, removal: Removal, is_led: bool) {
+        if self.has_event(&removal) {
+            let fields = self.noted.fields.then(|| removal.detail.fields.clone());
+            let (deadline, fields) = (removal.detail.deadline, fields.unwrap_or_default());
+            let (key, detail) = (removal.key[..].into(), ExpiryDetail { deadline, fields });
+            (self.departed).push((removal.database, key, removal.what, detail));
+        }
+        self.record(removal, is_led);
+    }
+
+    /// Gives a removal its place among the commands of the transaction, or publishes it if there is no journal.
+    pub(super) fn record(&mut self, removal: Removal, is_led: bool) {
+        match removal.what {
+            Departure::Key => self.counts.0 += removal.count,
+            _ => self.counts.1 += removal.count,
+        }
+        if let Some(tap) = &mut self.tap
+            && removal.cause != Cause::Overwrite
+        {
+            let (name, is_final) = ((removal.database, &removal.key[..]), self.journal.is_none());
+            (removal.parts()).for_each(|field| tap.commands.expired(name, field, is_final));
+        }
+        match &mut self.journal {
+            Some(journal) => journal.removals.push(removal),
+            None => self.publish(&removal, is_led),
+        }
+    }
+
+    pub(super) fn publish(&mut self, removal: &Removal, is_led: bool) {
+        self.walks.add(removal);
+        if is_led {
+            self.unlogged.add(removal);
+        }
+    }
+
+    /// Returns the database and version of each expiry that is not logged yet, which follow swaps and renumbering.
+    pub(super) fn pending(&mut self) -> impl Iterator<Item = (&mut DatabaseId, &mut Version)> {
+        let unlogged = self.unlogged.all.iter_mut();
+        let removals = self.journal.iter_mut().flat_map(|it| &mut it.removals);
+        (unlogged.map(|it| (&mut it.database, &mut it.version)))
+            .chain(removals.map(|it| (&mut it.database, &mut it.version)))
+    }
+}

@@ -1,0 +1,341 @@
+//! Saves state before a change, to undo it.
+
+use coterie_base::seams::Limit;
+use coterie_protocol::{DatabaseId, Stamp, Version};
+
+use super::{Partition, discard};
+use crate::collection::{Bounds, Collection, Extent, SavedElements, Trims};
+use crate::effect::{Effect, Kind};
+use crate::entry::{Entry, SavedText};
+use crate::metadata::Expiry;
+use crate::register::Register;
+
+/// Number of elements in blocks that take about as long to save one by one as a clone of all takes to change.
+const CLONE_ELEMENTS: Limit = Limit::new(256).in_unit_tests(1);
+
+/// State before a change: that of the whole key, or only of the elements that the change affects.
+pub struct Aside(Before);
+
+enum Before {
+    /// With the pinned count of a watched key, so that a creation that is undone aborts no transaction.
+    Key(KeyBefore, Option<u32>),
+    Elements(Box<ElementsBefore>),
+    Packed(Box<SavedElements>),
+    Text(Box<SavedText>),
+}
+
+/// State of a whole key.
+#[derive(Default)]
+pub(crate) struct KeyBefore {
+    pub live: Option<Entry>,
+    pub remembered: Option<Entry>,
+}
+
+/// State of some elements or attributes of a collection, and of its key.
+pub(crate) struct ElementsBefore {
+    are_attributes: bool,
+    registers: Vec<(Vec<u8>, Register)>,
+    /// Before a trim: the former trims, and the ID below which the new one deletes.
+    trims: Option<(Trims, [u8; 16])>,
+    extent: Extent,
+    /// Stamp of the entry.
+    pub stamp: Stamp,
+    /// Access bits of the entry.
+    pub access: u32,
+    /// The latest write and the type that it gave the key, in a replicated partition.
+    pub kind: Option<(Stamp, Kind)>,
+    /// The latest change of the key's expiry, in a replicated partition.
+    pub expiry: Option<Expiry>,
+    expire_at: Option<u64>,
+}
+
+impl ElementsBefore {
+    fn of(entry: &Entry, effect: &Effect<'_>) -> Option<Self> {
+        let collection = entry.collection()?;
+        let element = |element: &[u8]| (element.to_vec(), collection.register(element));
+        let attribute = |name: &[u8]| {
+            let attributes = collection.attributes();
+            let register = attributes.map(|attributes| attributes.register(name));
+            (name.to_vec(), register.unwrap_or_default())
+        };
+        let (kind, registers) = match *effect {
+            Effect::ElementSet {
+                kind, element: e, ..
+            }
+            | Effect::ElementDelete {
+                kind, element: e, ..
+            } => (kind, vec![element(e)]),
+            Effect::HashCount { field, .. }
+            | Effect::FieldUntil { field, .. }
+            | Effect::FieldExpireAt { field, .. } => (Kind::Hash, vec![element(field)]),
+            Effect::AttributeSet { name, .. } | Effect::AttributeDelete { name, .. } => {
+                (Kind::Stream, vec![attribute(name)])
+            }
+            Effect::StreamTrim { below, .. } if collection.history.is_some() => {
+                (Kind::Stream, collection.registers_below(&below))
+            }
+            Effect::StreamTrim { .. } => (Kind::Stream, registers_in_range(collection, effect)?),
+            Effect::RangeDelete { kind, .. } => (kind, registers_in_range(collection, effect)?),
+            Effect::ExpireAt { .. } => (collection.kind(), Vec::new()),
+            _ => return None,
+        };
+        let takes = matches!(
+            effect,
+            Effect::ElementDelete { .. }
+                | Effect::AttributeDelete { .. }
+                | Effect::StreamTrim { .. }
+                | Effect::RangeDelete { .. }
+        );
+        if collection.kind() != kind || takes && collection.allocations() <= registers.len() {
+            // The change replaces the key, or removes it with its last element: the whole key is needed.
+            return None;
+        }
+        let history = collection.history.as_ref();
+        let written = history.map(|history| (history.written, collection.kind()));
+        let metadata = entry.metadata().and_then(|metadata| metadata.kind);
+        Some(ElementsBefore {
+            are_attributes: matches!(
+                effect,
+                Effect::AttributeSet { .. } | Effect::AttributeDelete { .. }
+            ),
+            registers,
+            trims: match *effect {
+                Effect::StreamTrim { below, .. } => Some((collection.trims(), below)),
+                _ => None,
+            },
+            extent: collection.extent(),
+            stamp: entry.stamp(),
+            access: entry.access(),
+            kind: written
+                .filter(|(stamp, _)| *stamp > Stamp::ZERO)
+                .max(metadata),
+            expiry: entry.metadata().and_then(|metadata| metadata.expiry),
+            expire_at: entry.expire_at(),
+        })
+    }
+
+    /// Restores everything in the collection.
+    pub fn put_back(&mut self, collection: &mut Collection) {
+        if let Some((trims, below)) = &self.trims {
+            collection.put_trims_back(trims, below);
+        }
+        for (name, register) in std::mem::take(&mut self.registers) {
+            if self.are_attributes {
+                collection.put_attribute_back(&name, register);
+            } else {
+                collection.put_back(&name, register, self.extent);
+            }
+        }
+    }
+}
+
+/// Names and registers of the range that an effect deletes; `None` if a copy of the whole collection is cheaper.
+fn registers_in_range(
+    collection: &Collection,
+    effect: &Effect<'_>,
+) -> Option<Vec<(Vec<u8>, Register)>> {
+    let indices = Bounds::of(effect).map_or(0..0, |bounds| collection.indices(bounds));
+    let attributes = collection.attributes().map_or(0, Collection::len);
+    let is_cloned = collection.blocks().is_some_and(|blocks| {
+        indices.len() > CLONE_ELEMENTS.get() + attributes
+            || blocks.cold_at(indices.clone()).any(|it| !it.is_loaded())
+    });
+    (!is_cloned).then(|| collection.registers_at(indices))
+}
+
+impl Aside {
+    /// Whether this is the state of the whole key, so that it also covers further changes of the key.
+    pub fn is_whole(&self) -> bool {
+        matches!(self.0, Before::Key(..))
+    }
+}
+
+impl Partition {
+    /// Saves the state of a key before a change with this version. Of a collection or a long string, only the
+    /// affected part is saved if possible. Otherwise this is a copy of the entry; or the entry itself,
+    /// which is then removed, if the change does not need it and copying would take long. In a replicated
+    /// partition it is always a copy.
+    pub fn set_aside(
+        &mut self,
+        database: DatabaseId,
+        effect: &Effect<'_>,
+        version: Version,
+    ) -> Aside {
+        let Some(key) = effect.key() else {
+            return Aside(Before::Key(KeyBefore::default(), None));
+        };
+        // The change will also remove expired fields, and possibly the key with them.
+        let now_ms = self.time_of(version);
+        if self.may_have_stubs()
+            && effect.needs_value()
+            && self
+                .find_stub(database, key)
+                .is_some_and(|it| !it.is_expired(now_ms))
+        {
+            self.require_for(database, effect);
+        }
+        self.require_shelves(database, effect);
+        let hash = self.hash(key);
+        let found = self.keyspace(database).and_then(|k| k.find(key, hash));
+        // After an expiry in the past, the next lookup removes the key, or a field that may be its last.
+        let ends = match *effect {
+            Effect::ExpireAt { at: Some(at), .. }
+            | Effect::FieldUntil { at, .. }
+            | Effect::FieldExpireAt { at: Some(at), .. } => at < now_ms,
+            _ => false,
+        };
+        let found_unexpired =
+            found.filter(|entry| !ends && !entry.is_expired(now_ms) && !entry.has_lapsed(now_ms));
+        // A stub is cheap to copy.
+        let resident = found_unexpired.filter(|entry| !entry.is_stub());
+        if let Some(before) = resident.and_then(|entry| ElementsBefore::of(entry, effect)) {
+            return Aside(Before::Elements(Box::new(before)));
+        }
+        if let Some(before) = resident.and_then(|entry| SavedElements::of(entry, effect)) {
+            return Aside(Before::Packed(Box::new(before)));
+        }
+        let found_plain = resident.filter(|_| !self.is_replicated());
+        if let Some(before) = found_plain.and_then(|entry| SavedText::of(entry, effect)) {
+            return Aside(Before::Text(Box::new(before)));
+        }
+        let beside = self.replica.as_ref().and_then(|r| r.get(database));
+        let remembered = beside.and_then(|beside| beside.remembered.find(key, hash));
+        let remembered = remembered.map(Entry::duplicate);
+        let is_moved = !self.is_replicated() && found.is_some_and(|it| is_dispensable(it, effect));
+        let births = self.births.pinned(database, hash);
+        let live = if is_moved {
+            self.tell(database, &Effect::Delete { key });
+            let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
+            removed.flatten()
+        } else {
+            found.map(Entry::duplicate)
+        };
+        Aside(Before::Key(KeyBefore { live, remembered }, births))
+    }
+
+    /// Puts another entry in the place of a key, until that is undone. `None` if the database has no keyspace for it.
+    pub fn substitute(
+        &mut self,
+        database: DatabaseId,
+        key: &[u8],
+        entry: Option<Entry>,
+    ) -> Option<Aside> {
+        // At the next change, a snapshot would take the substitute for the key.
+        self.preserve(database, key);
+        let (hash, live) = (self.hash(key), self.detach(database, key));
+        if let Some(mut entry) = entry {
+            // The journal tells uncommitted data by its version.
+            entry.set_version(self.version().successor());
+            self.change(database, |keyspace, _| {
+                keyspace.insert(hash, entry);
+            })?;
+        }
+        let births = self.births.pinned(database, hash);
+        Some(Aside(Before::Key(
+            KeyBefore {
+                live,
+                remembered: None,
+            },
+            births,
+        )))
+    }
+
+    /// Takes an entry out, which is no change that anyone is told of.
+    pub fn detach(&mut self, database: DatabaseId, key: &[u8]) -> Option<Entry> {
+        let hash = self.hash(key);
+        self.change(database, |keyspace, _| keyspace.remove(key, hash))?
+    }
+
+    /// Undoes the changes of a key, given the state that [`Partition::set_aside`] has saved.
+    pub fn undo(&mut self, database: DatabaseId, key: &[u8], before: Aside) {
+        if let Before::Elements(elements) = &before.0
+            && self.marks_items(database, key)
+        {
+            let names = Vec::from_iter(elements.registers.iter().map(|it| it.0.clone()));
+            let fields = Vec::from_iter(names.iter().map(Vec::as_slice));
+            let undo = |it: &mut Self| it.undo(database, key, before);
+            return self.changing_items((database, key), &fields, undo);
+        }
+        let hash = self.hash(key);
+        let is_replicated = self.is_replicated();
+        match before.0 {
+            Before::Key(before, _) if is_replicated => self.undo_merge(database, key, before),
+            Before::Key(before, births) => {
+                if let Some(births) = births {
+                    self.births.pin(database, hash, births);
+                }
+                self.change(database, |keyspace, _| {
+                    keyspace.remove(key, hash);
+                    if let Some(entry) = before.live {
+                        keyspace.insert(hash, entry);
+                    }
+                });
+                self.note_module(database, key);
+            }
+            Before::Packed(before) => {
+                let seed = self.seed;
+                self.change(database, |keyspace, _| {
+                    keyspace.update(key, hash, |entry| before.put_back(entry, seed))
+                });
+            }
+            Before::Text(before) => {
+                self.change(database, |keyspace, _| {
+                    keyspace.update(key, hash, |entry| before.put_back(entry))
+                });
+            }
+            Before::Elements(before) if is_replicated => {
+                self.undo_merged_elements(database, key, *before);
+            }
+            Before::Elements(mut before) => {
+                let found = self.change(database, |keyspace, _| {
+                    keyspace.update(key, hash, |entry| {
+                        if let Some(collection) = entry.collection_mut() {
+                            before.put_back(collection);
+                        }
+                        entry.set_expire_at(before.expire_at);
+                        entry.set_version(before.stamp.version);
+                        entry.set_access(before.access);
+                    })
+                });
+                debug_assert!(found.flatten().is_some());
+            }
+        }
+    }
+
+    /// Returns whether a key, or else a field of it, is not even there as an expired one.
+    pub fn is_absent(&self, database: DatabaseId, key: &[u8], field: Option<&[u8]>) -> bool {
+        self.entry(database, key).is_none_or(|entry| {
+            field.is_some_and(|field| {
+                !entry.is_stub() && entry.hash().is_some_and(|it| it.value(field).is_none())
+            })
+        })
+    }
+
+    /// Discards saved state that is no longer needed.
+    pub fn discard(&mut self, aside: Aside) {
+        if let Before::Key(before, _) = aside.0
+            && let Some(entry) = before.live
+        {
+            discard(&mut self.garbage, entry);
+        }
+    }
+}
+
+/// Returns whether a change needs nothing of an entry, which is then better moved aside than copied.
+fn is_dispensable(entry: &Entry, effect: &Effect<'_>) -> bool {
+    match effect {
+        Effect::Delete { .. } => true,
+        Effect::Put { .. } | Effect::PutPadded { .. } | Effect::ModulePut { .. } => {
+            entry.is_costly_to_free() || entry.kind() != Kind::String
+        }
+        // The key is of another type, which the change replaces.
+        Effect::ElementSet { kind, .. } | Effect::BlockSet { kind, .. } => entry.kind() != *kind,
+        Effect::Copy { .. } => entry.kind() != Kind::String,
+        Effect::FieldUntil { .. } => entry.kind() != Kind::Hash,
+        Effect::AttributeSet { .. } => entry.kind() != Kind::Stream,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests;
