@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 pub use builder::Builder;
 pub use database::Database;
 
+use coterie_executor::cluster::{ClusterView, LayoutState, LayoutStatus};
 use coterie_executor::node;
-use coterie_executor::node::cluster_view::{ClusterView, LayoutState, LayoutStatus};
 use coterie_executor::readiness::failures;
 
 use crate::running::Running;

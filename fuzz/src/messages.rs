@@ -8,8 +8,8 @@ use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::envelope::Envelope;
 use coterie_protocol::internal::pubsub::PubSubFrame;
 use coterie_protocol::internal::unit::Unit;
-use coterie_replication::ordered::wire as ordered;
-use coterie_replication::{SyncAnswer, SyncRequest, wire};
+use coterie_replication::wire::{self, linearizable as ordered};
+use coterie_replication::{SyncAnswer, SyncRequest};
 use serde::{Deserialize, Serialize};
 
 use crate::{Target, written};

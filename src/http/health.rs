@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::leads::leads;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::cluster::leads::leads;
 use coterie_executor::readiness::obstacles;
 
 use super::Site;

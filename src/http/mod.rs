@@ -20,8 +20,8 @@ use axum::http::{HeaderValue, header};
 use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
-use coterie_base::lasting::lasting;
 use coterie_base::lock::Mutex;
+use coterie_base::supervision::lasting;
 use coterie_executor::node::Node;
 use coterie_server::workers::Worker;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::aside::aside;
 use coterie_base::clock;
-use coterie_engine::compression::Compressor;
+use coterie_base::offload::aside;
+use coterie_engine::memory::compression::Compressor;
 use coterie_executor::node::Node;
-use coterie_executor::node::key_count::count_cold;
+use coterie_executor::telemetry::key_count::count_cold;
 
 /// Time of work between two pauses.
 const BURST: Duration = Duration::from_millis(2);

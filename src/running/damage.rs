@@ -11,8 +11,9 @@ use coterie_config::Config;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_disk::wal::{self, LogOffset, OpenError};
-use coterie_engine::{RecoveryError, value_files};
-use coterie_executor::node::cluster_view::own_id;
+use coterie_engine::RecoveryError;
+use coterie_engine::recovery::value_files;
+use coterie_executor::cluster::own_id;
 
 use super::cluster;
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use coterie_base::allocator::defragment::{Counts, Cursor, Defragment, Defragmenter, Progress};
 use coterie_base::allocator::{Controls, Statistics, controls};
-use coterie_base::aside::aside;
 use coterie_base::clock;
+use coterie_base::offload::aside;
 use coterie_config::Config;
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::{Clock, Steady};
-use coterie_base::lasting::lasting;
+use coterie_base::supervision::lasting;
 use coterie_commands::config::unsaved::Unsaved;
 use coterie_commands::import::{FirstStart, NotStarted};
 use coterie_config::acl::DEFAULT_USER;
@@ -25,9 +25,10 @@ use coterie_engine::tiering::{TierOptions, TierRefusal};
 use coterie_engine::{
     Engine, EngineOptions, EvictionPolicy, OldCopyEnds, RecoveryError, RecoverySummary,
 };
+use coterie_executor::metadata::configured::Configured;
+use coterie_executor::metadata::history;
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
-use coterie_executor::node::configured::Configured;
-use coterie_executor::node::{Node, Phase, metadata_history, tiering, uses_counted};
+use coterie_executor::node::{Node, Phase, tiering, uses_counted};
 use coterie_executor::{blocking, upgrade};
 use coterie_feeds::redis_replication::inbound::plan::check_followed;
 use coterie_feeds::redis_replication::{self, outbound};
@@ -188,7 +189,7 @@ impl Prepared {
         }
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();
-        metadata_history::open(&node);
+        history::open(&node);
         settle_repair(&node.engine);
         Ok(Prepared {
             node,
@@ -226,22 +227,22 @@ impl Prepared {
         running.keep("expire", background::expire);
         running.keep(
             "expired-events",
-            coterie_executor::node::messages::follow_up_expiries,
+            coterie_executor::messaging::messages::follow_up_expiries,
         );
         running.keep("evict", background::evict);
         running.keep("tend-clients", background::tend_clients);
         running.keep("tell-emptied", background::tell_emptied);
         if running.node.replication().is_none() {
             // Otherwise the thread of the links does so, which learns of commits first.
-            running.keep("messages", coterie_executor::node::messages::deliver);
+            running.keep("messages", coterie_executor::messaging::messages::deliver);
         }
         running.keep("evict-clients", background::evict_clients);
         running.keep("purge-memory", background::purge_freed_memory);
         running.keep("checkpoint", background::checkpoint);
-        running.keep("metadata-history", metadata_history::keep_recording);
+        running.keep("metadata-history", history::keep_recording);
         running.keep("renew-certificates", background::renew_certificates);
         running.keep("sample", background::sample);
-        if coterie_base::seams::has_threads() {
+        if coterie_base::test_hooks::has_threads() {
             running.keep("save-points", outbound::save::keep_saving);
             running.keep("reload-users", coterie_commands::reload_users);
             running.keep("sample-resources", background::sample_resources);
@@ -336,7 +337,7 @@ impl Running {
         {
             tracing::error!(%error, "no checkpoint was written at shutdown; the write-ahead log has all data");
         }
-        metadata_history::flush(&self.node);
+        history::flush(&self.node);
         self.node.engine.close()?;
         tracing::info!("stopped");
         match self.node.failure() {

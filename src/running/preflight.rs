@@ -13,9 +13,9 @@ use coterie_config::logging::{self, LoggingError};
 use coterie_config::{Config, ConfigError, service};
 use coterie_engine::tiering::TierRefusal;
 use coterie_engine::{RecoveryError, check_databases, check_stored};
+use coterie_executor::cluster::{ClusterView, internal_port};
+use coterie_executor::metadata::configured::Configured;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, internal_port};
-use coterie_executor::node::configured::Configured;
 use coterie_protocol::DatabaseId;
 use rustix::fs::{Access, access};
 

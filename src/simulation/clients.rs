@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_executor::batch::Batch;
 use coterie_executor::node::Node;
 use coterie_executor::reply::Reply;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_cluster::topology::{Change, Mover, Quorum, Topology};
 use coterie_config::Layout;
-use coterie_executor::node::cluster_view::made_up;
+use coterie_executor::cluster::made_up;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
 
 use super::machine::Machine;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 
 use super::machine::Machine;
 use super::network::Network;

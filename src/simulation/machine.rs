@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use coterie_base::clock::Clock;
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_base::seams::{random_range, simulated};
+use coterie_base::test_hooks::{random_range, simulated};
 use coterie_cluster::topology::Topology;
 use coterie_config::{Config, log_durability};
 use coterie_disk::tier::MemoryStore;
@@ -14,7 +14,7 @@ use coterie_disk::wal;
 use coterie_disk::wal::simulated::Unsynced;
 use coterie_engine::tiering::TierOptions;
 use coterie_engine::{Engine, EngineOptions};
-use coterie_executor::node::cluster_view::{ClusterView, made_up};
+use coterie_executor::cluster::{ClusterView, made_up};
 use coterie_protocol::Partitions;
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, JoinSet};

@@ -28,7 +28,7 @@ mod process;
 mod tests;
 mod world;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 
 /// Simulated milliseconds.
 type Ms = u64;

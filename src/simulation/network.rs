@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::task::{Context, Poll, Waker};
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::{TcpStream, random_range};
+use coterie_base::test_hooks::{TcpStream, random_range};
 use coterie_cluster::transport::simulated::Wires;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 

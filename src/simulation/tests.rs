@@ -28,9 +28,9 @@ use std::sync::Once;
 use std::thread;
 
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_base::seams::FastPath;
-use coterie_base::seams::simulated::{self, Flaw};
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::FastPath;
+use coterie_base::test_hooks::simulated::{self, Flaw};
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 
 use super::faults::Fault;
 use super::judge::{Call, Outcome};

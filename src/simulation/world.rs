@@ -27,9 +27,9 @@ pub mod workload;
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_config::{Config, Durability};
-use coterie_executor::node::cluster_view::made_up;
+use coterie_executor::cluster::made_up;
 use coterie_order::{PartitionCopy, Term};
 use coterie_protocol::{NodeId, PartitionId};
 

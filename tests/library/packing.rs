@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use coterie_store::effect::Effect;
 use coterie_store::{AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes};

@@ -109,7 +109,7 @@ impl Clock {
 /// Returns the time since the machine was started, in nanoseconds. It never jumps, and goes on while the machine sleeps.
 pub fn now_ns() -> u64 {
     #[cfg(feature = "testing")]
-    if let Some(now) = crate::seams::simulated::uptime_ns() {
+    if let Some(now) = crate::test_hooks::simulated::uptime_ns() {
         return now;
     }
     let now = crate::system::calls().uptime();
@@ -138,7 +138,7 @@ pub async fn next_tick(period: Duration) {
 fn next_aligned(period: Duration) -> Instant {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     #[cfg(feature = "testing")]
-    if let Some(now) = crate::seams::simulated::now() {
+    if let Some(now) = crate::test_hooks::simulated::now() {
         return now + period;
     }
     let (start, now) = (*START, Instant::now());

@@ -6,7 +6,6 @@
 //! This crate is internal, and may change in any version.
 
 pub mod allocator;
-pub mod aside;
 pub mod audit;
 pub mod clock;
 pub mod cluster_version;
@@ -14,14 +13,15 @@ pub mod compaction;
 pub mod databases;
 pub mod events;
 pub mod histogram;
-pub mod lasting;
 pub mod lock;
 pub mod long_double;
+pub mod offload;
 pub mod redis_version;
-pub mod seams;
 pub mod simd;
 pub mod strand;
+pub mod supervision;
 pub mod system;
+pub mod test_hooks;
 pub mod text;
 pub mod version;
 pub mod wakeups;

@@ -2,8 +2,8 @@
 
 use std::cell::OnceCell;
 
-use coterie_executor::node::error_codes::with_original_bytes;
 use coterie_executor::spec::{Categories, CommandSpec, Flags, Handler, Locks, command, string};
+use coterie_executor::telemetry::error_codes::with_original_bytes;
 use coterie_executor::{CommandResult, Control};
 
 use crate::report::{self, Section, Topic, render};

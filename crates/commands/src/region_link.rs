@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_executor::node::region_link::HeardBarrier;
+use coterie_executor::feeds::region_link::HeardBarrier;
 use coterie_executor::spec::{
     CommandSpec, Databases, Flags, Handler, Keys, Locks, Secrets, command, string,
 };

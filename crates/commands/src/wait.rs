@@ -9,9 +9,9 @@ use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_disk::wal::LogOffset;
+use coterie_executor::cluster::Safety;
 use coterie_executor::forward::ask_others;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::Safety;
 use coterie_executor::reply::encoded;
 use coterie_executor::session::Session;
 use coterie_executor::spec::{

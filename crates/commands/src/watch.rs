@@ -1,8 +1,8 @@
 //! `COTERIE.WATCH`: returns the committed changes after a cursor.
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_executor::blocking::{Absence, UNBLOCKED, ended};
-use coterie_executor::node::blocked::End;
+use coterie_executor::clients::blocked::End;
 use coterie_executor::spec::{
     Argument, CommandSpec, Flags, Handler, command, integer, one_of, string,
 };

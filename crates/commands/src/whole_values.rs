@@ -1,6 +1,6 @@
 //! Gives a key a whole value, with a record that is as small as its readers allow.
 
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 use coterie_executor::call::bytes_max;
 use coterie_executor::working_memory::{WorkingSet, reserve};
 use coterie_executor::{Call, CommandError, CommandResult};

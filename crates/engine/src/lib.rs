@@ -7,67 +7,19 @@
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-mod appliers;
-mod backlog;
 pub mod backup;
-mod birth_pins;
 pub mod changes;
 mod checkpoint;
-pub mod chunks;
-mod cluster_version;
-pub mod compression;
-pub mod deferred;
-mod discarded;
-pub mod effect_text;
-mod eviction;
-mod expiry;
-pub mod explain;
-mod filling;
-mod followed;
-mod followed_batch;
-mod group;
-#[cfg(test)]
-mod group_tests;
-pub mod history;
-mod key_locks;
-pub mod loads;
-pub mod long_commands;
-mod modes;
-#[cfg(test)]
-mod modes_tests;
-mod moved;
-mod old_copies;
-mod ordered;
-mod past;
-mod precopy;
-pub mod preloading;
-mod prior_votes;
-mod reclaimer;
-mod records;
-mod recovery;
-#[cfg(test)]
-mod recovery_tests;
-pub mod repair;
-mod replicated;
-#[cfg(test)]
-mod replicated_tests;
-#[cfg(test)]
-mod replicated_world;
-mod report;
-pub mod resync;
-pub mod salvage;
-pub mod sections;
-#[cfg(test)]
-mod siblings_tests;
+mod eventual;
+pub mod linearizable;
+pub mod memory;
+mod notices;
+pub mod records;
+pub mod recovery;
 mod space;
-mod spilled_replies;
 pub mod spool;
 pub mod tiering;
-mod time;
-mod transaction;
-pub mod value_files;
-mod waited_keys;
-mod watch;
+pub mod transaction;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -87,30 +39,30 @@ use coterie_store::{AccessClock, Store, View};
 
 use tiering::{TierOptions, Tiering};
 
-pub use backlog::TakesLong;
 pub use checkpoint::{CheckpointClaim, CheckpointError, CheckpointStatus, Checkpoints};
-pub use eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
-pub use expiry::ExpiryCycle;
-pub use filling::LONG_PIECE_BYTES;
-pub use filling::{Piece, continues_module, has_part};
-pub use followed::Change;
-pub use group::Takeover;
-pub use modes::Modes;
-pub use old_copies::OldCopyEnds;
-pub use ordered::StartBody;
-pub use past::NotJoined;
-pub use precopy::{Precopied, Precopier};
+pub use linearizable::backlog::TakesLong;
+pub use linearizable::followed::Change;
+pub use linearizable::group::Takeover;
+pub use linearizable::old_copies::OldCopyEnds;
+pub use linearizable::past::NotJoined;
+pub use linearizable::snapshot_transfer::LONG_PIECE_BYTES;
+pub use linearizable::snapshot_transfer::{Piece, continues_module, has_part};
+pub use memory::eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
+pub use memory::expiry::ExpiryCycle;
+pub use notices::report::{Basis, Report, Role};
+pub use notices::waited_keys::{PlaceId, Serving, WaitedKeys};
+pub use notices::watch::{Notice, Wanted, Watch};
+pub use records::modes::Modes;
+pub use records::payloads::StartBody;
 pub use records::{
     CHANGED_OVER, COORDINATED, EFFECTS, FOLLOWED, FORGET, JOINED, LAYOUT, RECEIVED, SECTIONS,
     START, effects_of,
 };
 pub use recovery::{RecoveryError, RecoverySummary};
 pub use recovery::{check::check_stored, check_databases};
-pub use report::{Basis, Report, Role};
+pub use transaction::precopy::{Precopied, Precopier};
 pub use transaction::{Beside, Locked, Replacement};
 pub use transaction::{Scope, Transaction, links};
-pub use waited_keys::{PlaceId, Serving, WaitedKeys};
-pub use watch::{Notice, Wanted, Watch};
 
 /// Format of records and checkpoints. Other formats are refused. Additions that leave older data readable raise
 /// [`wal::FORMAT_VERSION`] instead.
@@ -198,29 +150,29 @@ impl EngineOptions {
 pub struct Engine {
     store: Store,
     log: Arc<Log>,
-    reclaimer: reclaimer::Reclaimer,
+    reclaimer: memory::reclaimer::Reclaimer,
     /// See [`Transaction::claim_memory`].
     claimed_bytes: Mutex<u64>,
-    eviction: eviction::Pool,
+    eviction: memory::eviction::Pool,
     /// See [`Engine::age_birth_pins`].
     new_birth_pins: std::sync::atomic::AtomicUsize,
     tiering: Arc<Tiering>,
     checkpoints: Checkpoints,
-    marks: replicated::Marks,
+    marks: eventual::Marks,
     retention: Mutex<changes::Retention, { place::ENTRY }>,
     /// See [`Engine::retain_for_backups`].
     backup_log_start: std::sync::atomic::AtomicU64,
     backup_log_bytes: std::sync::atomic::AtomicU64,
     waited_keys: Arc<WaitedKeys>,
-    long_commands: Arc<long_commands::LongCommands>,
+    long_commands: Arc<transaction::long_commands::LongCommands>,
     working_memory: Arc<MemoryPool>,
     interruptions: Arc<spool::Interruptions>,
-    backlogs: backlog::Backlogs,
-    appliers: appliers::Appliers,
+    backlogs: linearizable::backlog::Backlogs,
+    appliers: linearizable::appliers::Appliers,
     precopier: OnceLock<Weak<dyn Precopier>>,
     /// See [`Engine::before_group_start`].
     prior_votes: Mutex<PriorVotes, { place::ENTRY }>,
-    old_copies: Mutex<old_copies::OldCopies>,
+    old_copies: Mutex<linearizable::old_copies::OldCopies>,
     discarded_files: AtomicU64,
     /// See [`Engine::set_everywhere`].
     everywhere: AtomicU64,
@@ -230,12 +182,12 @@ pub struct Engine {
     tracks_written_keys: AtomicBool,
     /// Shared with each full resynchronization that this node sends.
     fillings: Arc<()>,
-    unlogged_locks: key_locks::UnloggedLocks,
+    unlogged_locks: transaction::unlogged_locks::UnloggedLocks,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
     /// Whether there are any, which is cheaper for each write to ask.
     has_sibling_databases: AtomicBool,
-    time: time::TimeSource,
+    time: memory::time::TimeSource,
     watch: Watch,
     /// Settings of LFU counters for changes from other nodes; `None` if the eviction policy does not use them.
     lfu: Mutex<Option<LfuSettings>>,
@@ -380,7 +332,7 @@ impl Engine {
     }
 
     /// Commands and backlogs that hold partitions for long.
-    pub fn long_commands(&self) -> &Arc<long_commands::LongCommands> {
+    pub fn long_commands(&self) -> &Arc<transaction::long_commands::LongCommands> {
         &self.long_commands
     }
 

@@ -7,9 +7,10 @@ use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use coterie_base::lock::Mutex;
-use coterie_store::cold::ColdError;
-use coterie_store::module::Derived;
-use coterie_store::reader::{Origin, ReadError, ValueReader};
+use coterie_store::partition::reader::{Origin, ValueReader};
+use coterie_store::value::cold::ColdError;
+use coterie_store::value::module::Derived;
+use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, PartitionGuard};
 
 use crate::Engine;

@@ -9,12 +9,12 @@ use coterie_protocol::{PartitionId, Request};
 
 use crate::admission::{Source, admit, permissions};
 use crate::batch::Batch;
+use crate::clients::outstanding::Order;
 use crate::commit::conditions::{hold_publication, hold_reply, hold_unlogged};
 use crate::delay::Delay;
 use crate::forward::{self, batching, scatter};
 use crate::local::transaction::Opening;
 use crate::node::Node;
-use crate::node::outstanding::Order;
 use crate::pipeline::FrontEnd;
 use crate::prefetch::{Prepared, locate};
 use crate::reply::{write_error, write_failure};

@@ -6,16 +6,16 @@ use coterie_config::Config;
 use coterie_engine::Moment;
 use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
-use coterie_replication::ordered::ReadIndex;
+use coterie_replication::linearizable::ReadIndex;
 use coterie_replication::{EpochGuard, ReadKey, Routes};
 
 use crate::call::SecondStep;
+use crate::metadata::lease::MetadataState;
 use crate::node::Node;
 use crate::node::long_commands::Running;
-use crate::node::metadata_lease::MetadataState;
-use crate::node::statistics::Tally;
 use crate::offload::narrowing::Held;
 use crate::reply_limit;
+use crate::telemetry::statistics::Tally;
 
 /// State that the commands of one batch share.
 pub struct Batch {

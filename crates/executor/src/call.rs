@@ -12,13 +12,13 @@ use coterie_engine::links::Links;
 use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 use coterie_store::View;
 use coterie_store::effect::Effect;
-use coterie_store::module::Tag;
+use coterie_store::value::module::Tag;
 use futures_util::{FutureExt, TryFutureExt};
 
 use crate::admission::resources::{UNCHECKED_BYTES, check_growth, record_bytes};
 use crate::blocking::Patience;
+use crate::cluster::is_cluster;
 use crate::node::Node;
-use crate::node::cluster_view::is_cluster;
 use crate::offload::Haste;
 use crate::reply::{encoded, error};
 use crate::session::Session;

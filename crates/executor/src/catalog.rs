@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::metadata::agreed_value::{AgreedValue, Importance};
+use crate::metadata::indexes::SearchMetadata;
 use crate::node::Node;
-use crate::node::agreed_value::{AgreedValue, Importance};
-use crate::node::indexes::SearchMetadata;
 use crate::{CommandError, CommandResult, consensus};
 
 /// Largest size of both, which must fit in one amendment.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_cluster::topology::{Amendment, Entries};
 use tokio::sync::SemaphorePermit;
 
 use crate::CommandError;
+use crate::cluster::ProposalError;
+use crate::metadata::agreed_value::AgreedValue;
 use crate::node::Node;
-use crate::node::agreed_value::AgreedValue;
-use crate::node::cluster_view::ProposalError;
 
 /// Number of drafts after which a change gives way to those of other nodes.
 const DRAFTS_MAX: usize = 200;

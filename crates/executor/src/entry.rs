@@ -21,7 +21,6 @@ use crate::forward::batching;
 use crate::local::idempotency::records_id;
 use crate::node::Node;
 use crate::node::long_commands::Needs;
-use crate::node::request_latency::{Phase, Timer};
 use crate::offload::{Haste, attempt_offloaded};
 use crate::pipeline::{FrontEnd, Next};
 use crate::prefetch::Prepared;
@@ -32,6 +31,7 @@ use crate::routing::follower::FollowerReads;
 use crate::session::Session;
 use crate::spec::Flags;
 use crate::statistics::Pending;
+use crate::telemetry::request_latency::{Phase, Timer};
 use crate::{CommandError, CommandResult, commit, table};
 
 /// Maximum number of requests that share a batch and one wait for their commit.

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 
 use crate::admission::region::check_primary;
+use crate::metadata::indexes::SearchMetadata;
+use crate::metadata::restore::RESTORING;
 use crate::node::Node;
-use crate::node::indexes::SearchMetadata;
-use crate::node::restore::RESTORING;
 use crate::reply::{Status, error};
 use crate::session::Session;
 use crate::spec::{CommandSpec, Parts};

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use coterie_protocol::Request;
-use coterie_store::module::command::{Error, Outcome};
+use coterie_store::value::module::command::{Error, Outcome};
 
 use crate::{CommandError, table};
 

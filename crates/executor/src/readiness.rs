@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_protocol::PartitionId;
 
 use crate::admission::region::check_complete;
-use crate::node::cluster_view::{ClusterView, Liveness, Slots};
-use crate::node::region::Role;
+use crate::cluster::{ClusterView, Liveness, Slots};
+use crate::feeds::region::Role;
 use crate::node::{Node, Phase};
 
 /// Returns what keeps the node from serving its clients, as sentences.

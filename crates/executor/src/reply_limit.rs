@@ -12,8 +12,8 @@ use coterie_protocol::{ReplyWriter, RespVersion};
 use rustix::process::{Resource, getrlimit};
 
 use crate::CommandError;
-use crate::node::clients::Client;
-use crate::node::reply_memory::{ReplyMemory, TINY_BYTES};
+use crate::clients::Client;
+use crate::clients::reply_memory::{ReplyMemory, TINY_BYTES};
 use crate::node::{Node, usable_memory};
 use crate::reply::error_line;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coterie_base::working_memory::{
     Consumer, PoolExhausted, Reservation, SMALL_BYTES, unmet_demand,
 };
-use coterie_engine::long_commands::End;
+use coterie_engine::transaction::long_commands::End;
 use coterie_protocol::Request;
 use coterie_store::Weighed;
 use coterie_store::effect::Effect;

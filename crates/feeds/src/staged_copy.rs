@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_disk::wal::{SystemFiles, durable};
 use coterie_engine::Engine;
 use coterie_executor::node::Node;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use coterie_base::aside::aside;
-use coterie_base::seams::batch_limit;
+use coterie_base::offload::aside;
+use coterie_base::test_hooks::batch_limit;
 use coterie_disk::wal::LogOffset;
 use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointWriter};
 use coterie_executor::node::{Node, Phase};

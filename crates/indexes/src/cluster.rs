@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
-use coterie_base::seams::plant;
+use coterie_base::offload::aside;
+use coterie_base::test_hooks::plant;
 use coterie_base::working_memory::Reservation;
 use coterie_executor::forward::scatter::everywhere_within;
 use coterie_executor::forward::whole_partitions::WholePartitions;
@@ -20,7 +20,8 @@ use coterie_order::Term;
 use coterie_protocol::frame::{self, next_token};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, PartitionId, RespVersion};
-use coterie_replication::ordered::{Leader, Ticket};
+use coterie_replication::commit::waiters::Ticket;
+use coterie_replication::linearizable::Leader;
 use tokio::time::Instant;
 
 use crate::live::LiveIndex;

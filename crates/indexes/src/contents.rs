@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_disk::wal::LogOffset;
 use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Content, Definition, Extract, Index, Source, Stamp};
-use coterie_store::cold::{Pinned, PinnedQueue, UnreadableKey};
+use coterie_store::partition::pinned::{Pinned, PinnedQueue, UnreadableKey};
 use coterie_store::{Entry, Partition, Store};
 
 use crate::document::{Key, has_type, index_extract, stamp, with_content};

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use coterie_base::aside::aside;
 use coterie_base::lock::Mutex;
+use coterie_base::offload::aside;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::node::Node;
 use coterie_executor::session::Origin;

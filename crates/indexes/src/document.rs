@@ -3,7 +3,8 @@
 use coterie_executor::{CommandError, cold};
 use coterie_protocol::PartitionId;
 use coterie_search::{Content, Extract, HashFields, Index, Source, Stamp};
-use coterie_store::cold::{ColdError, UnreadableKey};
+use coterie_store::partition::pinned::UnreadableKey;
+use coterie_store::value::cold::ColdError;
 use coterie_store::{Entry, HashView, Kind, ValueType};
 
 use crate::labels::Tags;

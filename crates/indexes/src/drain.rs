@@ -6,11 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use coterie_base::seams::{Limit, plant};
+use coterie_base::test_hooks::{Limit, plant};
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use coterie_search::Source;
-use coterie_store::marks::{Mark, Marks, Part};
+use coterie_store::keyspace::marks::{Mark, Marks, Part};
 use coterie_store::{Partition, PartitionGuard, Store};
 use hashbrown::HashSet;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
-use coterie_base::seams::{has_threads, preempt};
+use coterie_base::offload::aside;
+use coterie_base::test_hooks::{has_threads, preempt};
 use coterie_executor::node::Node;
 use tokio::time::{Instant, timeout_at};
 

@@ -5,8 +5,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_executor::admission::region::check_primary;
+use coterie_executor::metadata::indexes::{SearchMetadata, Words};
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::{SearchMetadata, Words};
 use coterie_executor::{CommandError, CommandResult, Control, catalog};
 use coterie_protocol::OwnedRequest;
 use coterie_search::Synonyms;

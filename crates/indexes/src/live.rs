@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwapOption;
 use coterie_base::lock::{Mutex, ReadGuard, RwLock, WriteGuard, place};
 use coterie_executor::CommandError;
+use coterie_executor::metadata::indexes::IndexName;
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::IndexName;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Definition, Index, Source};
 use coterie_store::Partition;
-use coterie_store::marks::Subscription;
+use coterie_store::keyspace::marks::Subscription;
 
 use crate::agenda::{Agenda, Work};
 use crate::contents::{Batch, Contents};

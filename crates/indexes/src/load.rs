@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use coterie_search::{Content, Hit, Matches, Partial, Query, Rows, Scope, Source};
-use coterie_store::cold::PinnedQueue;
-use coterie_store::module::Value;
+use coterie_store::partition::pinned::PinnedQueue;
+use coterie_store::value::module::Value;
 use coterie_store::{Entry, Partition, Store};
 
 use crate::contents::{Contents, Seen, logged};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use coterie_config::acl::Access;
 use coterie_executor::admission::region::check_primary;
+use coterie_executor::metadata::indexes::{IndexName, SearchMetadata, StoredIndex};
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::{IndexName, SearchMetadata, StoredIndex};
 use coterie_executor::session::{Origin, Session};
 use coterie_executor::{
     CommandError, CommandResult, Control, Deferred, Pipeline, catalog, execute,

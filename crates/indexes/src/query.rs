@@ -4,7 +4,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_config::{Config, OnTimeout};
 use coterie_executor::node::Node;
 use coterie_executor::routing::router::SPREAD;
@@ -12,7 +12,7 @@ use coterie_executor::routing::whole_replica::WholeReplica;
 use coterie_executor::session::Origin;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
 use coterie_protocol::{OwnedRequest, RespVersion};
-use coterie_replication::ordered::Ticket;
+use coterie_replication::commit::waiters::Ticket;
 use coterie_search::{Command, Query, SpellCheck};
 use tokio::time::Instant;
 

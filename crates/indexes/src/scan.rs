@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 use coterie_executor::node::Node;
 use coterie_search::Source;
 use coterie_store::Partition;
-use coterie_store::marks::Part;
+use coterie_store::keyspace::marks::Part;
 use hashbrown::HashMap;
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! Loads the documents of a query with many hits while it matches, so that it never lists them all.
 
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 use coterie_executor::node::Node;
 use coterie_search::{Error, Matches, Scope, Source};
 

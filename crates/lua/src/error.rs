@@ -4,7 +4,7 @@ use std::fmt;
 
 use mlua::{Lua, Table, Value};
 
-use crate::door::MARK;
+use crate::binding::MARK;
 
 /// Name of the chunks of scripts. Other chunks belong to the server.
 pub(crate) const SCRIPT_SOURCE: &str = "@user_script";

@@ -9,7 +9,7 @@ use hashbrown::HashMap;
 use mlua::{Function, Lua, MultiValue, Value};
 use sha1::{Digest as _, Sha1};
 
-use crate::door::{Answer, Server};
+use crate::binding::{Answer, Server};
 use crate::error::{SCRIPT_SOURCE, is_marked};
 use crate::launcher::{Callee, Returned};
 use crate::library::Callbacks;

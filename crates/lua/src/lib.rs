@@ -4,8 +4,8 @@
 //!
 //! This crate is internal, and may change in any version.
 
+mod binding;
 mod compute;
-mod door;
 mod error;
 pub mod functions;
 mod garbage;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use coterie_protocol::{ReplyWriter, Request, RespVersion};
 use mlua::{Function, Lua, MultiValue, Table, Value};
 
-use crate::door::{Answer, Server};
+use crate::binding::{Answer, Server};
 use crate::interpreter::{Ended, Host, Interpreter, body_of, compile_error, log, on_one_line};
 use crate::launcher::Callee;
 use crate::watch::MayGoOn;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use coterie_base::redis_version::RedisVersion;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
 
-use crate::door::{self, CLOSED, Door};
+use crate::binding::{self, CLOSED, Door};
 use crate::error::{self, Raised};
 use crate::launcher::Launcher;
 use crate::random::Random;
@@ -142,7 +142,7 @@ fn define_host(lua: &Lua, host: &Table, watch: &Watch) -> mlua::Result<()> {
 /// Defines the functions of the table `redis` that are answered by the server.
 fn define_server(lua: &Lua, host: &Table, door: &Rc<Door>) -> mlua::Result<()> {
     let server = lua.create_table()?;
-    door::install(lua, &server, door)?;
+    binding::install(lua, &server, door)?;
     let names = [
         "log",
         "setresp",

@@ -153,7 +153,7 @@ impl Host for Server<'_, '_> {
     }
 
     fn random(&self) -> u64 {
-        coterie_base::seams::random_range(0..u64::MAX)
+        coterie_base::test_hooks::random_range(0..u64::MAX)
     }
 
     fn setting(&self, name: &str) -> Option<String> {

@@ -68,7 +68,7 @@ pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
             Choice::Best(*node, best.position)
         })
     };
-    coterie_base::seams::plant!(
+    coterie_base::test_hooks::plant!(
         ShortMajorityElects,
         if sets.have_majority(short) {
             return best();
@@ -181,7 +181,7 @@ fn choose_among_sound(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
         counts(standing) && standing.filling.is_none_or(has_all)
     });
     if sets.have_majority(counted) {
-        coterie_base::seams::plant!(
+        coterie_base::test_hooks::plant!(
             WorseCopyLeads,
             return Choice::Best(promises[0].0, promises[0].1.position)
         );

@@ -34,7 +34,7 @@ pub fn standing(partitions: &[Standing]) -> Standing {
         filling: None,
         is_short: partitions.iter().any(|it| it.is_short),
     };
-    coterie_base::seams::plant!(PartialReplicaLeads, return complete);
+    coterie_base::test_hooks::plant!(PartialReplicaLeads, return complete);
     if filling.is_none() && !is_mixed {
         return complete;
     }
@@ -159,11 +159,11 @@ fn votes(ballots: &[Ballot]) -> Vec<(NodeSet, Standing)> {
 
 #[cfg(test)]
 mod tests {
+    use coterie_disk::wal::LogOffset;
     use coterie_protocol::Actor;
 
     use super::*;
     use crate::choose;
-    use coterie_disk::wal::LogOffset;
 
     const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
     const SECOND: Term = FIRST.next_grouped(Actor(2));

@@ -21,7 +21,7 @@ pub const EXTENSION_MAX_NS: u64 = 1_000_000_000;
 
 /// Returns how long a node keeps to a lease, from when it was asked.
 fn lent_ns(extension: u64) -> u64 {
-    coterie_base::seams::plant!(IgnoresLeaseExtension, return LEASE_NS / 4 * 5);
+    coterie_base::test_hooks::plant!(IgnoresLeaseExtension, return LEASE_NS / 4 * 5);
     (LEASE_NS + extension) / 4 * 5
 }
 
@@ -127,7 +127,7 @@ impl Lender {
         if leader == own || leader == candidate || released >= copy.promised() {
             return !copy.leads();
         }
-        coterie_base::seams::plant!(PromisesDuringLease, return true);
+        coterie_base::test_hooks::plant!(PromisesDuringLease, return true);
         let is_over =
             |(until, grant): &(u64, Grant)| !grant.partitions.contains(partition) || now > *until;
         now > self.inherited_until && self.lent.get(&leader).is_none_or(is_over)

@@ -27,17 +27,17 @@
 //! This crate is internal, and may change in any version.
 
 mod choice;
-mod copy;
 pub mod group;
 mod lease;
 #[cfg(test)]
 mod model;
 mod reads;
+mod replica;
 mod term;
 
 pub use choice::{Choice, NodeSet, RecentVotes, Sets, Vote, choose, vouch};
-pub use copy::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub use lease::Bitmap;
 pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};
 pub use reads::{Committed, Permit, commit_offset};
+pub use replica::{Joined, Outdated, PartitionCopy, Standing, Start, State};
 pub use term::{Position, Term};

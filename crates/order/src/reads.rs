@@ -1,7 +1,8 @@
 //! When a follower may answer a read from its own copy (F1, F2, F4).
 
-use super::{NodeSet, PartitionCopy, Sets, Term};
 use coterie_disk::wal::LogOffset;
+
+use super::{NodeSet, PartitionCopy, Sets, Term};
 
 /// Which changes of a term are committed, of those that a follower has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -47,7 +48,7 @@ impl Permit {
     /// while it is complete (G4).
     #[inline]
     pub fn is_committed(&self, copy: &PartitionCopy, is_group_complete: bool) -> bool {
-        coterie_base::seams::plant!(ShowsUncommitted, return true);
+        coterie_base::test_hooks::plant!(ShowsUncommitted, return true);
         let position = copy.position();
         position.term == self.term
             && match self.committed {

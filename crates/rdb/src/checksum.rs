@@ -3,9 +3,10 @@
 use std::io;
 
 use coterie_protocol::DatabaseId;
-use coterie_store::checksum::{Checksum, hash_of_name};
-use coterie_store::cold::UnreadableKey;
-use coterie_store::reader::{Origin, ReadError};
+use coterie_store::partition::pinned::UnreadableKey;
+use coterie_store::partition::reader::Origin;
+use coterie_store::value::checksum::{Checksum, hash_of_name};
+use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, Kind};
 use xxhash_rust::xxh3::Xxh3;
 

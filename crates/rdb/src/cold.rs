@@ -2,8 +2,9 @@
 
 use coterie_base::working_memory::MemoryPool;
 use coterie_store::Store;
-use coterie_store::cold::{ColdError, PinnedQueue, UnreadableKey};
-use coterie_store::tap::{KeyEncoder, LargeKey};
+use coterie_store::partition::pinned::{PinnedQueue, UnreadableKey};
+use coterie_store::partition::tap::{KeyEncoder, LargeKey};
+use coterie_store::value::cold::ColdError;
 
 use crate::export::{Tally, put_database};
 use crate::large::{Writing, put_emptied};

@@ -6,8 +6,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use coterie_store::cold::ColdError;
-use coterie_store::module::{Derived, Partial, PartialType, Step, Transfer, Value};
+use coterie_store::value::cold::ColdError;
+use coterie_store::value::module::{Derived, Partial, PartialType, Step, Transfer, Value};
 
 use crate::module::{END, TEXT, id_of};
 use crate::{BYTES_MAX, Reader, kinds, put_number, sign};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::requirement::Requirement;
 use crate::write::{put_number, put_string, put_value};
 use crate::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, Reader, StreamFormat, kinds};
-pub use coterie_store::tap::Tally;
+pub use coterie_store::partition::tap::Tally;
 use coterie_store::{AccessClock, Entry};
 
 const LIBRARY: u8 = 245;

@@ -1,7 +1,8 @@
 //! Writes a large string or collection to an RDB file, one part of its reader at a time.
 
-use coterie_store::reader::{Item, Origin, ReadError};
-use coterie_store::tap::LargeKey;
+use coterie_store::partition::reader::{Item, Origin};
+use coterie_store::partition::tap::LargeKey;
+use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, Kind, Score, Store};
 
 use crate::cold::Output;

@@ -2,8 +2,9 @@
 
 use std::io;
 
-use coterie_store::module::Derived;
-use coterie_store::reader::{Origin, ReadError, ValueReader};
+use coterie_store::partition::reader::{Origin, ValueReader};
+use coterie_store::value::module::Derived;
+use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, Fields, Kind, StreamId, StreamMark};
 
 use crate::listpack::{AMBIGUOUS_LENGTHS, Backlen};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coterie_base::working_memory::{PoolExhausted, Reservation};
-use coterie_store::module::{self, DataType};
+use coterie_store::value::module::{self, DataType};
 use coterie_types::{RdbField, RdbPlace};
 
 use crate::reader::{Read, Reader};

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use coterie_store::{Entry, module};
+use coterie_store::Entry;
+use coterie_store::value::module;
 use coterie_types::Malformed;
 use coterie_types::native::{Native, RdbReader, RdbWriter};
 

@@ -1,11 +1,11 @@
-//! Encodes the keys and values that the store's [tap](coterie_store::tap) passes on to Redis replicas.
+//! Encodes the keys and values that the store's [tap](coterie_store::partition::tap) passes on to Redis replicas.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::lock::Mutex;
 use coterie_protocol::DatabaseId;
-use coterie_store::tap::{KeyEncoder, Payload};
+use coterie_store::partition::tap::{KeyEncoder, Payload};
 use coterie_store::{Entry, Kind};
 use serde::{Deserialize, Serialize};
 

@@ -34,34 +34,14 @@
 // These comments are read in the source, where private items are at hand.
 #![allow(rustdoc::private_intra_doc_links)]
 
-mod aside;
-pub mod barrier;
-mod compression;
-pub mod consumers;
-mod copies;
-mod epochs;
-mod following;
-pub mod grace;
-mod hearing;
-mod hot_keys;
-mod intake;
-mod layout;
-mod merging;
-mod neighbors;
-mod operations;
-pub mod ordered;
-mod outflow;
-mod peer;
+pub mod commit;
+mod eventual;
+pub mod linearizable;
+mod offload;
 pub mod peers;
-mod repair;
 pub mod routes;
-mod silence;
-mod staleness;
+mod streams;
 mod tasks;
-mod thrift;
-mod used_keys;
-mod vouch;
-mod waiters;
 pub mod wire;
 
 use std::sync::Arc;
@@ -71,26 +51,27 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
-use coterie_base::seams::watch;
+use coterie_base::test_hooks::watch;
 use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
-pub use barrier::{Barrier, Condition, Local, Quorum, Terms};
-pub use epochs::{EpochGuard, Epochs};
-pub use merging::ReadKey;
-pub use vouch::Vouched;
+pub use commit::barrier::{Barrier, Condition, Local};
+pub use eventual::ReadKey;
+pub use linearizable::vouch::Vouched;
+pub use routes::epochs::{EpochGuard, Epochs};
+pub use routes::quorum::{Quorum, Terms};
 // For the fuzz targets.
-pub use merging::{SyncAnswer, SyncRequest};
-pub use operations::InBatch;
-pub use operations::{Operation, Operations};
-use ordered::Ordered;
+pub use commit::waiters::{TimedOut, Waiters};
+pub use eventual::{SyncAnswer, SyncRequest};
+use linearizable::Ordered;
+pub use linearizable::operations::InBatch;
+pub use linearizable::operations::{Operation, Operations};
 pub use peers::{Peer, Peers};
 pub use routes::{Route, Routes};
 pub use tasks::Task;
-pub use waiters::{TimedOut, Waiters};
 
 use coterie_base::clock::Clock;
-use coterie_base::lasting::lasting;
+use coterie_base::supervision::lasting;
 use coterie_cluster::topology::{Policy, Topology};
 use coterie_cluster::transport::{CallId, Inbound, Service, Transport};
 use coterie_config::Config;
@@ -98,8 +79,8 @@ use coterie_disk::wal::Durability;
 use coterie_engine::Engine;
 use coterie_store::Half;
 
-use intake::Message;
-use merging::Merging;
+use eventual::Merging;
+use streams::intake::Message;
 
 /// What the quorum path of a node consists of.
 pub struct Replication {
@@ -120,18 +101,18 @@ pub struct Replication {
     max_drift_ms: AtomicU64,
     in_force: ArcSwap<InForce>,
     epoch: watch::Sender<Epoch>,
-    missing: Mutex<Option<staleness::Missing>>,
+    missing: Mutex<Option<peers::staleness::Missing>>,
     /// 0 before the topology gave one out.
     actor: AtomicU16,
     clustered: AtomicBool,
     merging: Merging,
-    window: outflow::Window,
-    transfers: repair::Transfers,
+    window: streams::outflow::Window,
+    transfers: linearizable::repair::Transfers,
     /// Lets one repair run at a time, since a peer sends this node one key at a time.
     repair_turn: tokio::sync::Semaphore,
-    consumers: consumers::Consumers,
+    consumers: linearizable::consumers::Consumers,
     /// Told when clients have read at this node what it does not lead.
-    used_keys: used_keys::Pending,
+    used_keys: linearizable::used_keys::Pending,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
     /// Pause between rounds of anti-entropy, in milliseconds; 0 for no rounds.
@@ -213,11 +194,11 @@ impl Replication {
             actor: AtomicU16::new(0),
             clustered: AtomicBool::new(false),
             merging: Merging::new(partitions),
-            window: outflow::Window::default(),
-            transfers: repair::Transfers::default(),
+            window: streams::outflow::Window::default(),
+            transfers: linearizable::repair::Transfers::default(),
             repair_turn: tokio::sync::Semaphore::new(1),
-            consumers: consumers::Consumers::default(),
-            used_keys: used_keys::Pending::default(),
+            consumers: linearizable::consumers::Consumers::default(),
+            used_keys: linearizable::used_keys::Pending::default(),
             sync_bytes_per_second: AtomicU64::new(0),
             round_interval_ms: AtomicU64::new(10_000),
             repaired_keys: AtomicU64::new(0),
@@ -300,7 +281,7 @@ impl Replication {
         self.durability.store(durability as u8, Ordering::Release);
         self.adjust_log();
         let failure_timeout = Duration::from_millis(config.failure_timeout_ms.into());
-        let tolerance = failure_timeout.saturating_sub(peer::LOST_AFTER);
+        let tolerance = failure_timeout.saturating_sub(peers::peer::LOST_AFTER);
         self.transport.set_tolerance(tolerance);
         self.engine.log().set_tolerance(tolerance);
         self.transport
@@ -438,11 +419,11 @@ impl Replication {
             peer.set_link(self.transport.link(id));
             let (replication, to) = (self.clone(), peer.clone());
             self.transport.spawn(lasting("log-stream", move || {
-                ordered::send_log(replication.clone(), to.clone())
+                linearizable::send_log(replication.clone(), to.clone())
             }));
             let replication = self.clone();
             self.transport.spawn(lasting("merging-stream", move || {
-                merging::send_log(replication.clone(), peer.clone())
+                eventual::send_log(replication.clone(), peer.clone())
             }));
         }
     }
@@ -501,10 +482,12 @@ impl Replication {
         };
         match (service, call) {
             (Service::Order, Some(call)) => match &message.body[..] {
-                [repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
-                [hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
-                [used_keys::USED_KEYS, ..] => self.take_uses(from, call, message.body.slice(1..)),
-                [ordered::precopy::SLICE, ..] => {
+                [linearizable::repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
+                [linearizable::hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
+                [linearizable::used_keys::USED_KEYS, ..] => {
+                    self.take_uses(from, call, message.body.slice(1..))
+                }
+                [linearizable::precopy::SLICE, ..] => {
                     self.take_slice(from, call, message.body.slice(1..))
                 }
                 body => self.received_order(from, call, body),
@@ -513,7 +496,7 @@ impl Replication {
             (Service::Changes, _) => self
                 .ordered
                 .followers
-                .pass::<ordered::Follower>(self, message),
+                .pass::<linearizable::Follower>(self, message),
             _ => self.received_for_merging(message),
         }
     }
@@ -526,8 +509,10 @@ impl Replication {
         match service {
             Service::Changes => self.followed(&peer, body),
             Service::Order => match body {
-                [ordered::read_index::REQUEST, rest @ ..] => self.read_index_requested(&peer, rest),
-                [ordered::early_replies::RECEIPT, rest @ ..] => {
+                [linearizable::read_index::REQUEST, rest @ ..] => {
+                    self.read_index_requested(&peer, rest)
+                }
+                [linearizable::early_replies::RECEIPT, rest @ ..] => {
                     peer.ordered.replies.take_receipt(rest)
                 }
                 _ => self.lease_message(from, None, body),

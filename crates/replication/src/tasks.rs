@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use coterie_cluster::topology::BoxFuture;
 
-use crate::{Replication, hot_keys, merging, ordered, repair, silence, used_keys};
+use crate::linearizable::{self, hot_keys, repair, used_keys};
+use crate::peers::silence;
+use crate::{Replication, eventual};
 
 /// One of these tasks.
 #[derive(Clone, Copy, Debug)]
@@ -39,15 +41,15 @@ impl Task {
     pub fn run(self, replication: Arc<Replication>) -> BoxFuture<'static, ()> {
         match self {
             Task::Silence => Box::pin(silence::watch_silence(replication)),
-            Task::Elections => Box::pin(ordered::run_elections(replication)),
-            Task::Leases => Box::pin(ordered::renew_leases(replication)),
-            Task::LeaseLimit => Box::pin(ordered::store_lease_limit(replication)),
-            Task::Modes => Box::pin(ordered::run_modes(replication)),
-            Task::AntiEntropy => Box::pin(merging::sync_rounds(replication)),
+            Task::Elections => Box::pin(linearizable::run_elections(replication)),
+            Task::Leases => Box::pin(linearizable::renew_leases(replication)),
+            Task::LeaseLimit => Box::pin(linearizable::store_lease_limit(replication)),
+            Task::Modes => Box::pin(linearizable::run_modes(replication)),
+            Task::AntiEntropy => Box::pin(eventual::sync_rounds(replication)),
             Task::Repair => Box::pin(repair::run(replication)),
             Task::HotKeys => Box::pin(hot_keys::run(replication)),
             Task::UsedKeys => Box::pin(used_keys::run(replication)),
-            Task::LogIndex => Box::pin(ordered::index_log(replication)),
+            Task::LogIndex => Box::pin(linearizable::index_log(replication)),
         }
     }
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_config::acl::Account;
+use coterie_executor::clients::Client;
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::ports::PortKind;
 use coterie_executor::session::Session;
 use tokio::io::AsyncWriteExt;
 

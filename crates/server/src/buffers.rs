@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 
 use bytes::BytesMut;
-use coterie_executor::node::reply_memory::SPARE_BYTES;
+use coterie_executor::clients::reply_memory::SPARE_BYTES;
 
 /// Capacity, in bytes, above which an empty buffer is freed.
 pub const RETAINED_BYTES: usize = SPARE_BYTES;

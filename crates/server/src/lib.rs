@@ -9,6 +9,7 @@
 
 pub(crate) mod admission;
 pub mod api;
+mod batched_io;
 mod buffers;
 mod connection;
 pub(crate) mod encrypted;
@@ -16,7 +17,6 @@ pub mod forwarded;
 mod listener;
 pub mod native;
 mod output;
-mod rounds;
 mod socket;
 mod window;
 pub mod workers;
@@ -25,10 +25,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::lasting::lasting;
+use coterie_base::supervision::lasting;
 use coterie_config::Config;
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::ports::PortKind;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 

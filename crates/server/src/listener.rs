@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use coterie_config::Config;
 use coterie_config::doors::{self, Door};
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::ports::PortKind;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 

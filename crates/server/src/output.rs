@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_config::OutputBufferLimit;
+use coterie_executor::clients::Client;
+use coterie_executor::messaging::pubsub::Outbox;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::pubsub::Outbox;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 

@@ -8,91 +8,59 @@
 #![allow(rustdoc::private_intra_doc_links)]
 
 pub mod access;
-mod blocks;
-mod buckets;
 pub mod byte_string;
-pub mod checksum;
 pub mod cold;
-mod collection;
 pub mod containers;
 #[cfg(feature = "testing")]
 pub mod contents;
-mod deadlines;
-mod defragment;
-mod departed;
-mod digest;
-pub mod divergence;
 pub mod effect;
-mod entry;
-mod guard;
-mod halves;
-mod horizon;
-pub mod hyperloglog;
-pub mod intents;
-mod keyspace;
-mod known;
-mod last_writes;
-pub mod log_index;
-pub mod marks;
-mod merge;
-#[cfg(test)]
-mod merge_tests;
-mod metadata;
-pub mod module;
-mod narrowing;
-mod operations;
-mod partition;
-mod past;
+mod eventual;
+pub mod keyspace;
+pub mod linearizable;
+mod locking;
+mod mode;
+pub mod partition;
 mod prefetch;
-pub mod reader;
-pub mod region;
-mod register;
-mod replica;
-pub mod replies;
-pub mod siblings;
-mod sketch;
-pub mod staged_events;
-mod state;
-mod table;
-pub mod tap;
-mod text;
+pub mod value;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 pub use access::AccessClock;
-pub use blocks::Fields;
-pub use blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
-pub use checksum::Checksum;
-pub use collection::{
-    Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
-    ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,
-    SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
-};
-pub use collection::{Field, FieldRange, Weighed};
-pub use collection::{Part, Shelved};
+pub use containers::prefetch::PREFETCH_KEYS;
+pub use containers::table::{Hashed, POSITION_BITS, position};
 use coterie_base::databases::Databases;
 use coterie_base::lock::{Mutex, MutexGuard, place};
 use coterie_base::working_memory::MemoryPool;
 use coterie_order::Term;
 use coterie_protocol::{Actor, DatabaseId, PartitionId, Partitions, Slot};
-pub use departed::{Departed, Departure};
-pub use departed::{Discards, Expiry, ExpiryDetail};
-pub use digest::BUCKETS;
 pub use effect::Kind;
-pub use entry::{Entry, Parts, element_effect};
-use halves::Halves;
-pub use halves::{Carry, Half};
 pub use keyspace::Keyspace;
-pub use module::ValueType;
-pub use operations::Known;
+pub use linearizable::operations::Known;
+pub use linearizable::past::PastChange;
+pub use locking::subpartitions::Carry;
+use locking::subpartitions::Halves;
+pub use mode::Half;
 pub use partition::Expired;
 pub use partition::Walker;
+pub use partition::departed::{Departed, Departure};
+pub use partition::departed::{Discards, Expiry, ExpiryDetail};
 pub use partition::{Aside, Garbage, Gone, Partition};
-pub use past::PastChange;
-pub use prefetch::{PREFETCH_KEYS, Prefetch};
-pub use table::{Hashed, POSITION_BITS, position};
-pub use text::Text;
+pub use prefetch::Prefetch;
+pub use value::blocks::Fields;
+pub use value::blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
+pub use value::checksum::Checksum;
+pub use value::collection::{
+    Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
+    ListView, Pending, PendingState, Position, Producers, Receipts, Score, SetView, Slice,
+    SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
+};
+pub use value::collection::{Field, FieldRange, Weighed};
+pub use value::collection::{Part, Shelved};
+pub use value::digest::BUCKETS;
+pub use value::entry::{Entry, Parts, element_effect};
+pub use value::module::ValueType;
+pub use value::text::Text;
 
 /// Outcome of merging a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -108,7 +76,7 @@ pub enum Merged {
 /// All partitions of a node, each behind its own lock.
 pub struct Store {
     partitions: Box<[Padded]>,
-    rests: Box<[narrowing::LazyRest]>,
+    rests: Box<[locking::narrowing::LazyRest]>,
     layout: Partitions,
     databases: u32,
     /// The partitions' seed, for hashing a key before its partition is locked.
@@ -123,8 +91,8 @@ pub struct Store {
     promised: Box<[AtomicU64]>,
     departed: Departed,
     logs_expiry: Arc<AtomicBool>,
-    cold: Arc<cold::Shared>,
-    large_replies: Arc<replies::LargeReplies>,
+    cold: Arc<partition::cold::Shared>,
+    large_replies: Arc<linearizable::replies::LargeReplies>,
     working_memory: Arc<MemoryPool>,
 }
 
@@ -215,15 +183,15 @@ pub struct PartitionGuard<'a> {
     /// Memory in bytes and next expiry, as of locking.
     before: (usize, u64),
     /// Where the other keys are, if the lock is narrowed to some.
-    rest: Option<&'a narrowing::Rest>,
+    rest: Option<&'a locking::narrowing::Rest>,
 }
 
 impl Store {
     /// Creates an empty store. The hash seed determines the order of `SCAN`, so it must not change while there are
     /// keys.
     pub fn new(layout: Partitions, databases: u32, seed: u64) -> Self {
-        let cold = Arc::<cold::Shared>::default();
-        let large_replies = Arc::<replies::LargeReplies>::default();
+        let cold = Arc::<partition::cold::Shared>::default();
+        let large_replies = Arc::<linearizable::replies::LargeReplies>::default();
         let working_memory = MemoryPool::unlimited();
         let logs_expiry = Arc::<AtomicBool>::default();
         let partitions = layout
@@ -424,7 +392,7 @@ impl Store {
         &self.departed
     }
 
-    pub fn large_replies(&self) -> &replies::LargeReplies {
+    pub fn large_replies(&self) -> &linearizable::replies::LargeReplies {
         &self.large_replies
     }
 

@@ -12,23 +12,11 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::entry::is_same_key;
+use crate::containers::prefetch::{Burst, ENTRY_LINES, PREFETCH_KEYS, prefetch_line};
+use crate::containers::table::Table;
 use crate::keyspace::Keyspace;
-use crate::table::Table;
+use crate::value::entry::is_same_key;
 use crate::{Entry, Partition, Store};
-
-/// Number of keys that are worth prefetching together: more would push each other out of the caches.
-pub const PREFETCH_KEYS: usize = 32;
-
-/// Offsets in the first cache lines of an entry. A third one costs small entries more than it saves large ones.
-pub(crate) const ENTRY_LINES: [usize; 2] = [0, 64];
-
-/// Number of cache lines that are prefetched at the start of a packed collection, behind [`ENTRY_LINES`].
-const PACKED_LINES: usize = 4;
-
-/// Number of times that a [`Burst`] asks for each line. A processor may drop prefetches while it has many under way, and one
-/// for a line that is coming costs next to nothing.
-const PASSES: usize = 3;
 
 /// Average memory of a database's keys above which many strings lie outside their entries, or beyond [`ENTRY_LINES`].
 const LONG_KEY_BYTES: usize = 200;
@@ -242,8 +230,9 @@ impl Store {
     #[inline(never)]
     fn prefetch_strings(&self, targets: &[Target]) {
         self.step(targets, [0, 64, 128, 192], |_, keys, same, burst| {
-            let entry = probable_entry(keys, same).filter(|it| !it.is_cold());
-            burst.0.extend(entry.map(|entry| entry.value().as_ptr()));
+            if let Some(entry) = probable_entry(keys, same).filter(|it| !it.is_cold()) {
+                burst.add(entry.value().as_ptr());
+            }
         });
     }
 
@@ -303,55 +292,4 @@ fn probable_entry<'t>(keys: &'t Table<Entry>, same: &[Target]) -> Option<&'t Ent
 
 fn elements(same: &[Target]) -> impl Iterator<Item = u64> {
     same.iter().filter_map(|target| target.element)
-}
-
-/// Addresses to prefetch with nothing in between. They need not be valid any more by then.
-#[derive(Default)]
-pub(crate) struct Burst(SmallVec<*const u8, { (PACKED_LINES + 1) * PREFETCH_KEYS }>);
-
-impl Burst {
-    #[inline]
-    pub fn add(&mut self, address: *const u8) {
-        self.0.push(address);
-    }
-
-    #[inline(always)]
-    pub fn add_entry(&mut self, table: &Table<Entry>, hash: u64) {
-        if let Some(entry) = table.find(hash, |_| true) {
-            self.add(entry.start());
-        }
-    }
-
-    /// Adds the start of a packed collection, and its end, where searches begin.
-    #[inline]
-    fn add_packed(&mut self, entry: &Entry) {
-        let bytes = entry.inline();
-        for line in bytes.chunks(64).skip(1).take(PACKED_LINES) {
-            self.add(line.as_ptr());
-        }
-        self.add(bytes.as_ptr_range().end.wrapping_sub(1));
-    }
-
-    /// Prefetches the cache lines at these offsets from each address.
-    #[inline]
-    pub fn load<const LINES: usize>(&self, lines: [usize; LINES]) {
-        for _ in 0..PASSES {
-            for offset in lines {
-                (self.0.iter()).for_each(|address| prefetch_line(address.wrapping_add(offset)));
-            }
-        }
-    }
-}
-
-/// Begins to load the cache line with an address, which need not be valid. Into the second level: the first has room for
-/// fewer loads at a time.
-#[inline]
-#[allow(unsafe_code, unused_variables)]
-pub(crate) fn prefetch_line(address: *const u8) {
-    #[cfg(target_arch = "x86_64")]
-    // SAFETY: a prefetch never faults, whatever the address, and changes nothing a program can see.
-    unsafe {
-        use std::arch::x86_64::{_MM_HINT_T1, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T1>(address.cast());
-    }
 }

@@ -4,11 +4,11 @@ use std::fmt::Display;
 
 use coterie_cluster::topology::Wait;
 use coterie_config::Layout;
-use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{
+use coterie_executor::cluster::leads::{Lead, leads};
+use coterie_executor::cluster::{
     ClusterView, LayoutState, LayoutStatus, Liveness, PeerView, Slots,
 };
-use coterie_executor::node::leads::{Lead, leads};
+use coterie_executor::node::Node;
 use coterie_executor::readiness::obstacles;
 use coterie_protocol::NodeId;
 

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_executor::node::Node;
-use coterie_executor::node::statistics::CommandCounters;
 use coterie_executor::table;
+use coterie_executor::telemetry::statistics::CommandCounters;
 
 use super::exposition::{Exposition, Family, Kind};
 

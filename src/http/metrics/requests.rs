@@ -1,7 +1,7 @@
 //! Metrics of the latency that clients feel, and of its phases.
 
 use coterie_executor::node::Node;
-use coterie_executor::node::request_latency::{Durations, Phase};
+use coterie_executor::telemetry::request_latency::{Durations, Phase};
 
 use super::exposition::{Exposition, Family, Kind};
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use coterie_executor::node::{Node, last_backup};
+use coterie_executor::metadata::last_backup;
+use coterie_executor::node::Node;
 
 use super::exposition::Exposition;
 

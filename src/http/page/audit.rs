@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_base::lock::Mutex;
-use coterie_executor::node::clients::Client;
+use coterie_executor::clients::Client;
 use coterie_executor::reply_limit::TOO_LARGE;
 use coterie_feeds::changes::watch;
 use coterie_protocol::{OwnedRequest, frame};

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use coterie_cluster::topology::MemberState;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::leads::leads;
-use coterie_executor::node::region::Role;
-use coterie_executor::node::{Node, last_backup};
+use coterie_executor::cluster::leads::leads;
+use coterie_executor::cluster::{ClusterView, Liveness};
+use coterie_executor::feeds::region::Role;
+use coterie_executor::metadata::last_backup;
+use coterie_executor::node::Node;
 use coterie_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 

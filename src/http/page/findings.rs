@@ -13,9 +13,9 @@ use coterie_commands::config::sources;
 use coterie_commands::report::{Topic, tier, without_data};
 use coterie_commands::{cluster_info, write_topology};
 use coterie_engine::backup::UNFINISHED_RESTORE;
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::key_count::count_cold;
+use coterie_executor::telemetry::key_count::count_cold;
 use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion, frame};
 use serde_json::Value;
 

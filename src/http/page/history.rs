@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::NodeId;
 
 use super::backfill::backfill;

@@ -8,8 +8,8 @@ use axum::Json;
 use axum::extract::State;
 use coterie_base::clock::now_ns;
 use coterie_executor::node::Node;
-use coterie_executor::node::request_latency::Phase;
 use coterie_executor::table;
+use coterie_executor::telemetry::request_latency::Phase;
 use serde::{Deserialize, Serialize};
 
 use crate::http::Site;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_cluster::doctor::{Answers, Facts};
 use coterie_cluster::transport::endpoint::released::Route;
 use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError, Endpoints};
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 use serde::Serialize;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_commands::agreement;
+use coterie_executor::cluster::ProposalError;
+use coterie_executor::metadata::lease::LEASE_NS;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ProposalError;
-use coterie_executor::node::metadata_lease::LEASE_NS;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::clock;
+use coterie_base::offload::aside;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
 use coterie_replication::Replication;

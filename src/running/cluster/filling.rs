@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_cluster::topology::{MemberState, Placement};
-use coterie_executor::node::cluster_view::{Cluster, ClusterView};
+use coterie_executor::cluster::{Cluster, ClusterView};
 use coterie_protocol::PartitionId;
-use coterie_replication::ordered::catching_up::Lag;
+use coterie_replication::linearizable::catching_up::Lag;
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;

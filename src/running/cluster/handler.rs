@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use coterie_base::aside::aside;
 use coterie_base::lock::Mutex;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::bootstrap::Bootstrap;
 use coterie_cluster::topology::{
     BoxFuture, Channel, JoinError, RaftTransport, TransportError, encode_answer,
@@ -17,8 +17,8 @@ use coterie_executor::node::Node;
 use coterie_executor::upgrade;
 use coterie_feeds::{changes, regions};
 use coterie_protocol::{ClusterId, NodeId};
-use coterie_replication::ordered::term_ends;
-use coterie_replication::ordered::wire::LEASE;
+use coterie_replication::linearizable::term_ends;
+use coterie_replication::wire::linearizable::LEASE;
 use coterie_server::forwarded::Executors;
 use coterie_server::native::NativeClients;
 

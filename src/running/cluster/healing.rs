@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::audit::{Event, Kind};
+use coterie_base::offload::aside;
 use coterie_cluster::topology::healing::{Blocked, Observed, Remedy, Room};
 use coterie_cluster::topology::{Amendment, Change, MemberState, Topology};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
+use coterie_executor::cluster::ProposalError;
 use coterie_executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ProposalError;
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};

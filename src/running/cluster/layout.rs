@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::{JoinError, layout};
 use coterie_config::Layout;
+use coterie_executor::cluster::{ClusterView, masters};
 use coterie_executor::consensus::agree_for_node;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, masters};
 
 use super::ClusterNode;
 use super::upkeep::Upkeep;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::lock::Mutex;
+use coterie_base::offload::aside;
 use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints, encode};
 use coterie_disk::wal::{LogOffset, Loss};
 use coterie_executor::node::Node;

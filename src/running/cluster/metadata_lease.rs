@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::clock::{self, now_ns};
 use coterie_base::lock::Mutex;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::Common;
 use coterie_cluster::transport::Link;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
-use coterie_executor::node::metadata_lease::{Contact, LEASE_NS, RENEW_EVERY_NS};
+use coterie_executor::metadata::lease::{Contact, LEASE_NS, RENEW_EVERY_NS};
 use coterie_protocol::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
+use coterie_executor::cluster::ports::{ClientPorts, PeerPorts};
 use coterie_executor::node::Node;
-use coterie_executor::node::ports::{ClientPorts, PeerPorts};
 use tokio::time::timeout;
 
 use super::upkeep::Upkeep;

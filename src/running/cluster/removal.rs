@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use coterie_cluster::topology::{Topology, TopologyHandle};
 use coterie_disk::wal::LogOffset;
-use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{
+use coterie_executor::cluster::{
     self, Answer, ClusterView, Proposal, ProposalError, REMOVED, Safety,
 };
+use coterie_executor::node::Node;
 use coterie_protocol::{Epoch, NodeId};
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ pub(super) struct Former {
     pub(super) topology: Arc<Topology>,
 }
 
-impl cluster_view::Cluster for Former {
+impl cluster::Cluster for Former {
     fn topology(&self) -> Arc<Topology> {
         self.topology.clone()
     }

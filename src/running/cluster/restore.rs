@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::{self, Salvage, Soundness};
 use coterie_cluster::transport::Transport;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
+use coterie_executor::cluster::own_id;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::own_id;
 use coterie_protocol::NodeId;
 use futures_util::future::join_all;
 

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_base::text::word;
 use coterie_cluster::transport::{Secret, Secrets};
 use coterie_config::Config;

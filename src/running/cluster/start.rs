@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::aside::{aside, try_aside};
+use coterie_base::offload::{aside, try_aside};
 use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{
     self, Description, Joined, Marker, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
@@ -22,8 +22,9 @@ use coterie_config::Config;
 use coterie_config::doors::Door;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal;
-use coterie_executor::node::cluster_view::{self, REMOVED, own_id};
-use coterie_executor::node::{Node, agreed_value};
+use coterie_executor::cluster::{self, REMOVED, own_id};
+use coterie_executor::metadata::agreed_value;
+use coterie_executor::node::Node;
 use coterie_executor::upgrade;
 use coterie_protocol::{ClusterId, NodeId, Partitions};
 use coterie_replication::Replication;
@@ -242,8 +243,7 @@ pub(super) fn transport_options(
     partitions: Partitions,
     certificates: Option<&Arc<Certificates>>,
 ) -> Result<transport::Options, ClusterError> {
-    let port =
-        cluster_view::internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
+    let port = cluster::internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
     let Secrets { first, second } = secrets::read(config)?;
     let secret = (!first.is_empty()).then_some(first);
     let anywhere = SocketAddr::from(([0; 4], port));
@@ -431,7 +431,7 @@ impl Begin {
 
     /// Warns if this node's settings ask for another replication policy than the cluster uses.
     fn compare_policy(&self, topology: &topology::Topology) {
-        let configured = cluster_view::configured_policy(&self.config);
+        let configured = cluster::configured_policy(&self.config);
         let agreed = Policy {
             durability: None,
             ..topology.default_policy
@@ -489,7 +489,7 @@ impl Begin {
             let description = self.description.clone();
             let seed = self.dispatch.node.engine.store().seed();
             let id = ClusterId::new(rand::random(), seed);
-            let policy = cluster_view::configured_policy(&self.config);
+            let policy = cluster::configured_policy(&self.config);
             let founded =
                 TopologyHandle::create(options, calls, id, partitions, description, policy);
             return Ok(founded.await?);

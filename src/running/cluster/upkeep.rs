@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
-use coterie_base::lasting::lasting;
+use coterie_base::offload::aside;
+use coterie_base::supervision::lasting;
 use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 use coterie_executor::distributed;
-use coterie_executor::node::messages;
+use coterie_executor::messaging::messages;
 use coterie_replication::{Replication, Task};
 
 use super::{
@@ -41,7 +41,7 @@ impl Upkeep {
         self.keep("agreement", agreement::follow);
         self.keep("metadata-lease", metadata_lease::renew);
         self.keep("first-agreement", agreement::begin);
-        if coterie_base::seams::has_threads() {
+        if coterie_base::test_hooks::has_threads() {
             self.keep("file-reports", file_reports::keep_reported);
         }
         self.keep("first-layout", layout::store_after_upgrade);

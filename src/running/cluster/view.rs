@@ -7,7 +7,7 @@ use std::time::Duration;
 use coterie_cluster::membership;
 use coterie_cluster::topology::{Amendment, Change, ProposeError, RecoveryPlan, Topology};
 use coterie_disk::wal::{Durability, LogOffset};
-use coterie_executor::node::cluster_view::{
+use coterie_executor::cluster::{
     self, Answer, ClusterView, Liveness, Proposal, ProposalError, Safety,
 };
 use coterie_protocol::{ClusterId, NodeId, PartitionId};
@@ -20,7 +20,7 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Longest time that the reply to a change of the topology waits until this node has applied it.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(5);
 
-impl cluster_view::Cluster for ClusterNode {
+impl cluster::Cluster for ClusterNode {
     fn topology(&self) -> Arc<Topology> {
         self.replication.routes().topology.clone()
     }
@@ -44,7 +44,7 @@ impl cluster_view::Cluster for ClusterNode {
             peers,
             leader: status.leader,
             has_quorum: status.has_quorum && !self.node().has_stale_topology(),
-            log_failure: cluster_view::log_failure(self.node().engine.log()),
+            log_failure: cluster::log_failure(self.node().engine.log()),
             messages_sent: counters.datagrams_sent,
             messages_received: counters.datagrams_received,
             topology,
@@ -211,11 +211,11 @@ impl ClusterNode {
         }
     }
 
-    fn peer(&self, id: NodeId) -> cluster_view::PeerView {
+    fn peer(&self, id: NodeId) -> cluster::PeerView {
         let Some(link) = self.transport.link(id) else {
             // A new member gets its link in a moment.
             let is_down = self.membership.state(id) == membership::Liveness::Down;
-            return cluster_view::PeerView {
+            return cluster::PeerView {
                 liveness: if is_down {
                     Liveness::Down
                 } else {
@@ -233,7 +233,7 @@ impl ClusterNode {
         let is_stale = peer.as_ref().is_some_and(|peer| peer.is_stale());
         let followed = peer.map(|peer| peer.followed_of(self.node().engine.log().appended()));
         let followed = followed.filter(|offset| *offset != LogOffset::ZERO);
-        cluster_view::PeerView {
+        cluster::PeerView {
             liveness: match self.membership.state(id) {
                 // Alive, but nothing arrives over the link that carries writes.
                 membership::Liveness::Up if !is_heard => Liveness::Suspect,

@@ -1,6 +1,6 @@
 //! Keys expire by the true time again once wrong clocks are corrected, and none comes back.
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 
 use super::{Flaw, Layouts, SEEDS, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
 

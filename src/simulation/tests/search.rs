@@ -1,6 +1,6 @@
 //! A scan of the model explains every query, and each of the rules Q1 to Q10 is needed.
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use coterie_config::Layout;
 
 use super::{

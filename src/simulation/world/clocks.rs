@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::layouts::Layouts;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
-use coterie_executor::node::pause::PauseMode;
+use coterie_executor::clients::pause::PauseMode;
 use coterie_executor::session::{Origin, Session};
 use coterie_executor::{Pipeline, distributed, execute};
 use coterie_protocol::{OwnedRequest, Quorum};

@@ -1,6 +1,6 @@
 //! Scenarios in which a replica of a group of four partitions could end up with half of a transaction.
 
-use coterie_base::seams::{FastPath, simulated};
+use coterie_base::test_hooks::{FastPath, simulated};
 use coterie_config::Layout;
 use coterie_protocol::DatabaseId;
 

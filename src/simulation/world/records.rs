@@ -1,6 +1,6 @@
 //! A scenario in which records lack the values of replies, temporary keys and expiring fields during random faults.
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_executor::reply::REPLY_LOST;
 
 use super::workload::{TAGS, Workload, run};

@@ -1,6 +1,6 @@
 //! A scenario in which whole values move between keys, databases and partitions during random faults.
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Checksum, Store};
 

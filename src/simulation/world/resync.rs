@@ -6,10 +6,10 @@ use std::time::Duration;
 use coterie_base::events::EventClasses;
 use coterie_engine::{ExpiryCycle, Wanted};
 use coterie_executor::execute_one;
-use coterie_executor::node::messages::{deliver, follow_up_expiries};
+use coterie_executor::messaging::messages::{deliver, follow_up_expiries};
 use coterie_executor::session::{Origin, Session};
 use coterie_protocol::{DatabaseId, OwnedRequest};
-use coterie_store::cold::Wait;
+use coterie_store::value::cold::Wait;
 
 use super::{Call, Fault, Ms, Process, World};
 

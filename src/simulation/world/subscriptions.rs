@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::{Mutex, place};
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_cluster::topology::Step;
 use coterie_feeds::changes::mirror::Mirror;
 use coterie_feeds::changes::{ChangesError, Scope, Start, Subscription};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_executor::execute_one;
 use coterie_executor::node::Node;
 use coterie_executor::session::{Origin, Session};

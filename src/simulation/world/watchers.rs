@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_executor::node::Node;
 use coterie_feeds::changes::Keys;
 use coterie_feeds::changes::watch::{Selection, Watcher};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_executor::node::Node;
 use redis_protocol::resp2::types::OwnedFrame;
 

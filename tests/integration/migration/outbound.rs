@@ -1,6 +1,6 @@
 //! Indexes go to replicas, and exports can leave out documents.
 
-use coterie_executor::node::indexes::{Catalog, StoredIndex};
+use coterie_executor::metadata::indexes::{Catalog, StoredIndex};
 use coterie_feeds::redis_replication::outbound::indexes::{portable, warnings};
 use coterie_harness::{Connection, wait_until};
 use coterie_protocol::DatabaseId;

@@ -16,7 +16,7 @@ use std::io;
 
 pub use size_class::{QUANTUM, size_class};
 
-use crate::seams::is_unit_test;
+use crate::test_hooks::is_unit_test;
 
 /// Memory of the process as the allocator sees it, in bytes.
 #[derive(Clone, Copy, Debug, Default)]

@@ -16,7 +16,8 @@ pub mod transfer;
 pub mod uncached;
 
 use std::fs::File;
-use std::io::{self, ErrorKind::Unsupported};
+use std::io;
+use std::io::ErrorKind::Unsupported;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::os::unix::net;
@@ -42,7 +43,7 @@ compile_error!("Coterie runs on Linux and macOS only");
 #[inline]
 pub fn calls() -> &'static dyn Calls {
     #[cfg(target_os = "linux")]
-    if !crate::seams::wants_portable_calls() {
+    if !crate::test_hooks::wants_portable_calls() {
         return &linux::Linux;
     }
     &Portable

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 pub use detector::{Detector, LARGEST_DATAGRAM, TICK};
 
-use coterie_base::lasting::lasting;
+use coterie_base::supervision::lasting;
 
 use crate::transport::{Service, Ticks, Transport};
 

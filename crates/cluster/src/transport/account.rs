@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_base::system::calls;
 use coterie_protocol::internal::{Reason, Refusal};
 

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use coterie_base::seams::TcpStream;
 use coterie_base::strand::Socket;
+use coterie_base::test_hooks::TcpStream;
 use coterie_config::doors;
 use coterie_config::tls::Certificates;
 use coterie_protocol::internal::handshake::{

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
-use coterie_base::seams::TcpStream;
+use coterie_base::test_hooks::TcpStream;
 use coterie_base::{clock, strand};
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::handshake::Purpose;
@@ -210,7 +210,7 @@ impl Inbound {
             &self.traffic,
             stuck_after
         ));
-        let ended = coterie_base::seams::select! {
+        let ended = coterie_base::test_hooks::select! {
             ended = self.read(shared, &mut reader) => ended,
             ended = self.watch(shared) => ended,
             ended = &mut writing => return ended,

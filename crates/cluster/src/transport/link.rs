@@ -335,8 +335,8 @@ impl Link {
             // Waits at least for the shortest pause, even after `retry_now`: otherwise two nodes could make each other
             // redial without end.
             sleep(options.backoff.min(pause)).await;
-            coterie_base::seams::select! {
-                () = sleep(pause.mul_f64(coterie_base::seams::random_range(0.5..1.0))) => {
+            coterie_base::test_hooks::select! {
+                () = sleep(pause.mul_f64(coterie_base::test_hooks::random_range(0.5..1.0))) => {
                     pause = (pause * 2).min(options.backoff_limit);
                 }
                 () = self.retry.notified() => pause = options.backoff,
@@ -454,7 +454,7 @@ pub(super) async fn call_once(
     let session = Arc::new(LinkSession::new(opened.peer.clone(), &shared));
     let pending = session.clone().call(service, &body, false)?;
     let is_watched = AtomicBool::new(true);
-    let result = coterie_base::seams::select! {
+    let result = coterie_base::test_hooks::select! {
         reply = pending.wait() => reply,
         ended = session.run(&shared, opened, &traffic, &is_watched) => Err(failed(&shared, address, ended)),
     };

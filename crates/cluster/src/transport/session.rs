@@ -161,7 +161,7 @@ impl LinkSession {
             traffic,
             stuck_after
         ));
-        let ended = coterie_base::seams::select! {
+        let ended = coterie_base::test_hooks::select! {
             ended = self.read(shared, &mut reader, traffic) => ended,
             ended = self.ping(shared, is_watched) => ended,
             ended = &mut writing => return ended,

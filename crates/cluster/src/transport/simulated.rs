@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use coterie_base::seams::TcpStream;
+use coterie_base::test_hooks::TcpStream;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 

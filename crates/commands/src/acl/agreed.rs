@@ -5,8 +5,8 @@
 
 use coterie_cluster::topology::{Common, Entries, Topic};
 use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
+use coterie_executor::metadata::agreed::Own;
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed::Own;
 
 use super::users::{end_clients, end_listeners};
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use coterie_base::aside::{aside, try_aside};
+use coterie_base::offload::{aside, try_aside};
 use coterie_base::text::plain;
 use coterie_config::acl::file::{Users, parse};
 use coterie_config::acl::{DEFAULT_USER, Dialect, User};

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::audit::{Event, Kind};
+use coterie_base::offload::aside;
 use coterie_base::text::word;
 use coterie_config::Config;
 use coterie_config::acl::DEFAULT_USER;

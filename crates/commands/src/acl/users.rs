@@ -9,8 +9,8 @@ use coterie_config::acl::{Account, DEFAULT_USER, Selector, User, has_spaces, mer
 use coterie_config::{ChannelDefault, Config};
 use coterie_executor::admission::denial::dialect;
 use coterie_executor::admission::region::check_primary;
+use coterie_executor::messaging::pubsub::Topic;
 use coterie_executor::node::Node;
-use coterie_executor::node::pubsub::Topic;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::ReplyWriter;
 

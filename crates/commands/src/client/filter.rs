@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_config::acl::Account;
+use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
 use coterie_executor::session::client_info::flags;
 use coterie_executor::spec::{Argument, one_of};
 use coterie_executor::{CommandError, Control};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_executor::node::clients::Client;
+use coterie_executor::clients::Client;
 use coterie_executor::session::client_info::{describe, write_line};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::ReplyWriter;

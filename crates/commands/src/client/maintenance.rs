@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::topology::{Member, MemberState};
+use coterie_executor::clients::{Client, Destination};
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::{Client, Destination};
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::{ReplyWriter, RespVersion};
 use tokio::time::{sleep, timeout};

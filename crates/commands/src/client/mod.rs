@@ -8,10 +8,10 @@ mod table;
 mod tracking;
 
 use bytes::Bytes;
+use coterie_executor::clients::Client;
+use coterie_executor::clients::blocked::End;
+use coterie_executor::clients::pause::PauseMode;
 use coterie_executor::forward::on_other_nodes;
-use coterie_executor::node::blocked::End;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::pause::PauseMode;
 use coterie_executor::reply::OK;
 use coterie_executor::session::ReplyMode;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};

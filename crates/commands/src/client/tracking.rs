@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_executor::node::tracking::{Mode, Tracked};
+use coterie_executor::messaging::tracking::{Mode, Tracked};
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::text::parse_i64;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 
 /// A range of slots with the same replicas.

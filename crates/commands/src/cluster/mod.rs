@@ -12,10 +12,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use coterie_executor::node::cluster_view::{
-    ClusterView, is_member, is_one_of_masters, poses_as_standalone,
-};
-use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, is_member, is_one_of_masters, poses_as_standalone};
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::{NodeId, Slot};
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 
 use super::layout::{Range, ranges};

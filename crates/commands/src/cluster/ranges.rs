@@ -3,8 +3,8 @@
 
 use coterie_cluster::topology::Member;
 use coterie_config::EndpointType;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_protocol::{NodeId, ReplyWriter};
 
 use super::layout::{Range, reachable, shards};

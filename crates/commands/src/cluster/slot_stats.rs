@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use coterie_executor::call::at_once;
-use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::spec::{Argument, integer, one_of, string, word};
 use coterie_executor::{CommandError, Control, Deferred};
 use coterie_protocol::slot::SLOTS;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::cluster::{ClusterView, LayoutStatus, Liveness, PeerView, Slots};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, LayoutStatus, Liveness, PeerView, Slots};
 use coterie_executor::readiness::{catching_up, obstacles_line, stalled_partitions};
 use coterie_protocol::NodeId;
 

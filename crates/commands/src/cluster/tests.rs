@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 
 use coterie_cluster::topology::{Move, Step};
 use coterie_config::EndpointType;
-use coterie_executor::node::cluster_view::made_up::{id, topology, view};
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
-use coterie_executor::node::ports::PortKind;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::made_up::{id, topology, view};
+use coterie_executor::cluster::ports::PortKind;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_protocol::{Epoch, PartitionId, ReplyWriter, RespVersion};
 
 use super::layout::{masters_first, ranges, reachable, shards};

@@ -4,8 +4,8 @@ use coterie_cluster::topology::{Common, Entries, Topic, conflicts, healing, layo
 use coterie_config::Config;
 use coterie_config::acl::{DEFAULT_USER, User};
 use coterie_executor::admission::region::check_primary;
+use coterie_executor::metadata::agreed::Own;
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed::Own;
 use coterie_executor::{CommandError, Control, Deferred};
 
 use super::changed;

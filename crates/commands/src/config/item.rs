@@ -5,7 +5,7 @@ use std::fmt;
 
 use coterie_config::Config;
 use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
-use coterie_executor::node::configured::Configured;
+use coterie_executor::metadata::configured::Configured;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 

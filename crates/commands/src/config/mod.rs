@@ -9,14 +9,14 @@ pub mod sources;
 mod table;
 pub mod unsaved;
 
-use coterie_base::aside::try_aside;
 use coterie_base::events::EventClasses;
+use coterie_base::offload::try_aside;
 use coterie_config::acl::DEFAULT_USER;
 use coterie_config::{Config, RewriteError, descriptors, service};
 use coterie_engine::tiering::{TierRefusal, TierSettings};
 use coterie_executor::admission::region::check_primary;
 use coterie_executor::node::Node;
-use coterie_executor::node::statistics::Baseline;
+use coterie_executor::telemetry::statistics::Baseline;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_feeds::regions::control::users::note_configured;
 

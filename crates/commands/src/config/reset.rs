@@ -1,12 +1,12 @@
 //! Hands a setting or a user back to the files: `COTERIE.CONFIG RESET`.
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_config::Config;
 use coterie_config::acl::DEFAULT_USER;
 use coterie_executor::admission::region::check_primary;
 use coterie_executor::consensus::NOT_BEGUN;
+use coterie_executor::metadata::configured::Configured;
 use coterie_executor::node::Node;
-use coterie_executor::node::configured::Configured;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 
 use super::agreed::{PASSWORD, entry_name};

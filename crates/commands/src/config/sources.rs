@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use coterie_cluster::doctor::sources::{OTHER_NODE, PRIMARY, Sourced};
 use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
 use coterie_config::{Config, Durability, Redirect, Secret, Source, log_durability};
+use coterie_executor::cluster::{is_cluster, own_id};
+use coterie_executor::metadata::configured::Configured;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{is_cluster, own_id};
-use coterie_executor::node::configured::Configured;
 
 use super::agreed::{PASSWORD, entry_name};
 use super::edits::{self, stored_history};

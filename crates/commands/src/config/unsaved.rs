@@ -9,8 +9,8 @@ use coterie_cluster::topology::Topic;
 use coterie_config::Config;
 use coterie_config::acl::User;
 use coterie_config::acl::file::Users;
+use coterie_executor::metadata::configured::Configured;
 use coterie_executor::node::Node;
-use coterie_executor::node::configured::Configured;
 use coterie_lua::digest_of;
 use serde::{Deserialize, Serialize};
 

@@ -1,9 +1,9 @@
 //! The `conflicts` field of `COTERIE.POLICY`: whether a database keeps concurrent values as siblings.
 
 use coterie_cluster::topology::Policy;
+use coterie_executor::cluster::{Proposal, ProposalError};
 use coterie_executor::consensus::refusal;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{Proposal, ProposalError};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::{DatabaseId, Epoch, ReplyWriter};
 

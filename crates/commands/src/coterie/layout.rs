@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use coterie_cluster::topology::{Entries, Topic, layout};
 use coterie_config::{Layout, Redirect};
+use coterie_executor::cluster::{LayoutStatus, poses_as_standalone};
 use coterie_executor::consensus::Drafted;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{LayoutStatus, poses_as_standalone};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::internal::Capability;
 use tokio::time::timeout;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_executor::admission::region::check_primary;
 use coterie_executor::admission::resources::OUT_OF_MEMORY;
 use coterie_executor::node::Node;

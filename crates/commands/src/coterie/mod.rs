@@ -16,8 +16,8 @@ mod tests;
 mod topology;
 mod upgrade;
 
+use coterie_executor::cluster::Proposal;
 use coterie_executor::consensus::refusal;
-use coterie_executor::node::cluster_view::Proposal;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::{Epoch, ReplyWriter};
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_executor::node::cluster_view::ClusterView;
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::internal::login::welcome;
 

@@ -2,8 +2,8 @@
 
 use std::future::ready;
 
-use coterie_base::aside::try_aside;
-use coterie_executor::node::cluster_view::{ClusterView, Proposal};
+use coterie_base::offload::try_aside;
+use coterie_executor::cluster::{ClusterView, Proposal};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::NodeId;
 

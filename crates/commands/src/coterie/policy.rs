@@ -4,7 +4,7 @@ use coterie_base::databases::Databases;
 use coterie_cluster::topology::{Policy, Quorum};
 use coterie_disk::wal::Durability;
 use coterie_executor::admission::region::check_primary;
-use coterie_executor::node::cluster_view::{ClusterView, Proposal};
+use coterie_executor::cluster::{ClusterView, Proposal};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_feeds::regions::control::storage::latest;
 use coterie_protocol::text::{parse_i64, parse_u64};

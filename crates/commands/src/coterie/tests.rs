@@ -6,11 +6,11 @@ use std::sync::atomic::AtomicUsize;
 use coterie_cluster::topology::{Move, Policy, Quorum, Step};
 use coterie_config::Config;
 use coterie_disk::wal::Durability;
+use coterie_executor::clients::Client;
+use coterie_executor::cluster::made_up::{self, MadeUp, id, topology};
+use coterie_executor::cluster::{ClusterView, Proposal};
 use coterie_executor::execute_one;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::cluster_view::made_up::{self, MadeUp, id, topology};
-use coterie_executor::node::cluster_view::{ClusterView, Proposal};
 use coterie_executor::session::{Consistency, Session};
 use coterie_protocol::{Actor, DatabaseId, Epoch, Frame, OwnedRequest, RespVersion, frame};
 

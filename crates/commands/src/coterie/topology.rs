@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use coterie_cluster::topology::{Member, MemberState, Step, Wait};
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_executor::{CommandResult, Control};
 use coterie_protocol::{NodeId, ReplyWriter};
 

@@ -8,7 +8,7 @@ use coterie_executor::cold::unreadable;
 use coterie_executor::node::Node;
 use coterie_executor::{CommandError, CommandResult, Control, reply};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
-use coterie_store::cold::Wait;
+use coterie_store::value::cold::Wait;
 use coterie_store::{Checksum, Entry, Partition, View};
 
 use super::{Outcome, allow_reads, answer, peek};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coterie_base::aside::try_aside;
 use coterie_base::clock::Clock;
+use coterie_base::offload::try_aside;
 use coterie_config::DebugCommand;
 use coterie_disk::wal::checkpoint::Checkpoint;
 use coterie_engine::{Scope, Transaction};
@@ -24,7 +24,7 @@ use coterie_executor::spec::{CommandSpec, Databases, Flags, Handler, Locks, Secr
 use coterie_executor::{CommandError, Control, Deferred};
 use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter, RespVersion};
-use coterie_store::module::visit_encoding;
+use coterie_store::value::module::visit_encoding;
 use coterie_store::{Entry, Kind};
 use xxhash_rust::xxh3::Xxh3;
 

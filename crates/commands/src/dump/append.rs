@@ -6,7 +6,7 @@ use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Actor;
 use coterie_protocol::text::parse_u64;
 use coterie_store::effect::{Effect, Kind};
-use coterie_store::module::{self, Part, Partial};
+use coterie_store::value::module::{self, Part, Partial};
 use coterie_store::{Entry, StreamId};
 
 use super::{Options, decode, positioned, store};

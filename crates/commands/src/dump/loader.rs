@@ -9,8 +9,8 @@ use coterie_executor::node::Node;
 use coterie_protocol::{Actor, DatabaseId, PartitionId};
 use coterie_rdb::exact;
 use coterie_rdb::file::{FileError, Item, Key};
-use coterie_store::cold::UnreadableKey;
 use coterie_store::effect::{Effect, StringEncoding};
+use coterie_store::partition::pinned::UnreadableKey;
 use coterie_store::{PREFETCH_KEYS, Prefetch};
 
 use super::append::{Continuation, Mismatch, module_effect};

@@ -14,8 +14,9 @@ use coterie_protocol::Actor;
 use coterie_protocol::text::parse_i64;
 use coterie_rdb::AnyValue;
 use coterie_store::effect::{Effect, Kind, StringEncoding};
-use coterie_store::module::Partial;
-use coterie_store::{AccessClock, Entry, ListChange, ListView, insert_changes, siblings};
+use coterie_store::value::module::Partial;
+use coterie_store::value::siblings;
+use coterie_store::{AccessClock, Entry, ListChange, ListView, insert_changes};
 
 use crate::keys::{Copied, Value};
 use crate::value::{is_compact, is_compact_set, is_compact_sorted_set};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use coterie_executor::admission::region::check_primary;
+use coterie_executor::cluster::is_one_of_masters;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::is_one_of_masters;
 use coterie_executor::reply::{OK, encoded};
 use coterie_executor::{CommandError, Control, Deferred};
 use coterie_lua::functions::{Change, Conflict, Libraries, Library};

@@ -3,7 +3,7 @@
 mod plan;
 mod table;
 
-use coterie_executor::node::load::{Collection, Metric, Plan, Scope};
+use coterie_executor::telemetry::load::{Collection, Metric, Plan, Scope};
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::slot::SLOTS;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use coterie_executor::node::cluster_view::is_cluster;
-use coterie_executor::node::load::{Metric, Plan};
+use coterie_executor::cluster::is_cluster;
+use coterie_executor::telemetry::load::{Metric, Plan};
 use coterie_executor::{CommandError, Control};
 use coterie_protocol::slot::SLOTS;
 use coterie_protocol::text::parse_i64;

@@ -2,7 +2,9 @@
 
 use coterie_executor::{Call, CommandResult};
 use coterie_store::effect::Effect;
-use coterie_store::hyperloglog::{cache, cached, estimate, merge_into, no_registers, registers_of};
+use coterie_store::value::hyperloglog::{
+    cache, cached, estimate, merge_into, no_registers, registers_of,
+};
 
 use super::{corrupted, sketch_of};
 

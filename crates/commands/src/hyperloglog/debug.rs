@@ -1,7 +1,7 @@
 //! Diagnostics of sketches: `PFDEBUG`, `PFSELFTEST`.
 
 use coterie_executor::{Call, CommandError, CommandResult, Control};
-use coterie_store::hyperloglog::{Encoding, Run, Sketch, estimate, registers_of, runs};
+use coterie_store::value::hyperloglog::{Encoding, Run, Sketch, estimate, registers_of, runs};
 
 use super::{copy_of, corrupted, keep};
 

@@ -2,7 +2,7 @@
 
 use coterie_base::events::EventClasses;
 use coterie_executor::{Call, CommandResult};
-use coterie_store::hyperloglog::{Encoding, encoding, merge_into, no_registers};
+use coterie_store::value::hyperloglog::{Encoding, encoding, merge_into, no_registers};
 
 use super::{copy_of, corrupted, keep, sketch_of, sparse_max};
 

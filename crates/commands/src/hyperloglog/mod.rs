@@ -12,7 +12,7 @@ use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Stamp;
 use coterie_store::Entry;
 use coterie_store::effect::{Effect, StringEncoding};
-use coterie_store::hyperloglog::{Corrupted, Sketch, encoding, is_dense_with};
+use coterie_store::value::hyperloglog::{Corrupted, Sketch, encoding, is_dense_with};
 
 use crate::rewrite::rewrite;
 use crate::value::string_of;

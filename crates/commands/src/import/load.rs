@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
 use coterie_disk::wal::NoRoom;
+use coterie_executor::metadata::indexes::{Lexicon, SearchMetadata};
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::is_checkpoint_due;
-use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
 use coterie_feeds::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use coterie_rdb::file::Item;

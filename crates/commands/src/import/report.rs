@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use coterie_executor::node::indexes::SearchMetadata;
+use coterie_executor::metadata::indexes::SearchMetadata;
 use coterie_feeds::redis_replication::definitions::is_of_search;
 use coterie_feeds::redis_replication::losses;
 use coterie_rdb::export::INDEXES;

@@ -17,7 +17,7 @@ use coterie_json::commands::{self, Change, Documents, Error, Growth, Handler, Wr
 use coterie_json::{Budget, Document, Exhausted, JsonType};
 use coterie_modules::writes;
 use coterie_protocol::DatabaseId;
-use coterie_store::module;
+use coterie_store::value::module;
 pub use table::COMMANDS;
 
 /// A written value is in memory as the edit, in the log's record, and in the document.

@@ -202,7 +202,7 @@ pub(crate) enum Value {
     /// Elements, and the attributes of a stream.
     Collection(Kind, Elements, Pairs),
     /// An encoded module value.
-    Module(coterie_store::module::Tag, Vec<u8>),
+    Module(coterie_store::value::module::Tag, Vec<u8>),
 }
 
 impl Copied {

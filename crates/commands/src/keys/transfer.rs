@@ -1,6 +1,6 @@
 //! Chooses how a value gets to another key, for `RENAME`, `MOVE` and `COPY`.
 
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 use coterie_base::working_memory::Reservation;
 use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::working_memory::reserve;

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use coterie_config::{Config, Durability};
 use coterie_executor::node::Node;
-use coterie_executor::node::latency::{
+use coterie_executor::telemetry::latency::{
     COMMAND, DISK_WAIT, EXPIRE_CYCLE, Event, FAST_COMMAND, FORWARDING_WAIT, QUORUM_WAIT,
 };
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use coterie_executor::node::latency::{Event, Spike};
+use coterie_executor::telemetry::latency::{Event, Spike};
 
 /// Number of columns in one row of the chart; further spikes continue below.
 const COLUMNS: usize = 80;

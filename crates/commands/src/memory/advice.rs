@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use coterie_executor::node::Node;
-use coterie_executor::node::memory::has_statistics;
+use coterie_executor::telemetry::memory::has_statistics;
 
 use crate::report::{MemoryFigures, human_bytes};
 

@@ -6,9 +6,9 @@ mod table;
 
 use std::io::ErrorKind::Unsupported;
 
-use coterie_base::aside::try_aside;
-use coterie_executor::node::memory;
+use coterie_base::offload::try_aside;
 use coterie_executor::reply::encoded;
+use coterie_executor::telemetry::memory;
 use coterie_executor::{Call, CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::text::parse_i64;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use coterie_executor::admission::region::check_complete;
 use coterie_executor::admission::restore::check_finished;
-use coterie_executor::node::feed::Replica;
+use coterie_executor::feeds::outbound::Replica;
 use coterie_executor::session::ReplyMode;
 use coterie_executor::session::replica::{Handshake, Server};
 use coterie_executor::{CommandError, CommandResult, Control};

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_executor::feeds::outbound::{Module, Replica};
 use coterie_executor::node::Node;
-use coterie_executor::node::feed::{Module, Replica};
 use coterie_protocol::ReplyWriter;
 
 use crate::report::{Field, Value};

@@ -3,7 +3,7 @@
 mod table;
 
 use coterie_executor::admission::permissions;
-use coterie_executor::node::pubsub::{Subscriptions, Topic};
+use coterie_executor::messaging::pubsub::{Subscriptions, Topic};
 use coterie_executor::routing::router::Router;
 use coterie_executor::session::{Message, ReplyMode};
 use coterie_executor::{CommandError, CommandResult, Control};

@@ -7,7 +7,7 @@ mod table;
 use std::net::SocketAddr;
 
 use coterie_config::Address;
-use coterie_executor::node::region::LINK_USER;
+use coterie_executor::feeds::region::LINK_USER;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_feeds::regions::control::answer::Request;
 use coterie_feeds::regions::control::{operations, wait};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_config::Address;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::inbound::{Ending, Plan};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::following::{Ending, Plan};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred, forward};
 use coterie_feeds::redis_replication::inbound::apply::{check_empty, check_ordered, session};
 use coterie_feeds::redis_replication::inbound::lookout::Lookout;

@@ -1,10 +1,8 @@
 //! Tells `INFO`, `ROLE` and the console whom a node follows, and how far behind it is.
 
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::inbound::{LinkProgress, LinkState, Plan, Progress, Stage, lag_bytes};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::following::{
-    LinkProgress, LinkState, Plan, Progress, Stage, lag_bytes,
-};
 use coterie_feeds::redis_replication::inbound::upkeep::is_runner_lost;
 use coterie_protocol::ReplyWriter;
 

@@ -4,8 +4,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_config::acl::log::Reason;
+use coterie_executor::messaging::pubsub::Topic;
 use coterie_executor::node::Node;
-use coterie_executor::node::pubsub::Topic;
 use coterie_executor::table;
 
 use super::totals::Totals;

@@ -2,7 +2,7 @@
 
 use coterie_base::working_memory::{Consumer, MemoryPool};
 use coterie_executor::node::Node;
-use coterie_executor::node::memory::{
+use coterie_executor::telemetry::memory::{
     ProcessMemory, allocator_name, has_statistics, total_system_bytes,
 };
 use coterie_store::View;

@@ -23,8 +23,8 @@ pub use value::{Field, Section, Value, human_bytes, render};
 
 use std::cell::OnceCell;
 
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::ports::PortKind;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Partition, View};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use coterie_disk::wal::LogStatus;
 use coterie_engine::CheckpointStatus;
-use coterie_executor::node::{Node, last_backup};
+use coterie_executor::metadata::last_backup;
+use coterie_executor::node::Node;
 use coterie_feeds::redis_replication::outbound::save;
 use coterie_store::View;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_base::version;
 use coterie_config::Config;
 use coterie_config::service::is_supervised;
+use coterie_executor::cluster::ports::PortKind;
+use coterie_executor::cluster::{ClusterView, is_cluster, is_member};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, is_cluster, is_member};
-use coterie_executor::node::ports::PortKind;
 use coterie_executor::readiness::obstacles_line;
 use coterie_store::access;
 

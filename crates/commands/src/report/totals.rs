@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use coterie_executor::cluster::own_share;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::own_share;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Keyspace, Partition, View};
 

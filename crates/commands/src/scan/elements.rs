@@ -1,7 +1,7 @@
 //! `HSCAN`, `SSCAN`, `ZSCAN`: return the elements of a collection, a few with each call.
 
+use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::node::Node;
-use coterie_executor::node::reply_memory::ReplyMemory;
 use coterie_executor::offload::Haste;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::glob::{self, Case};

@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_executor::call::at_once;
+use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::distributed::{await_prepared, may_have_prepared};
 use coterie_executor::forward::scatter::{self, Share, replies_of};
 use coterie_executor::forward::time_limit::time_limit;
 use coterie_executor::forward::whole_partitions::WholePartitions;
 use coterie_executor::node::Node;
-use coterie_executor::node::reply_memory::ReplyMemory;
 use coterie_executor::reply::{Refusal, Status, encoded, error};
 use coterie_executor::routing::router::MOVING;
 use coterie_executor::session::Origin;

@@ -3,8 +3,8 @@
 
 use coterie_base::text::split_quoted;
 use coterie_executor::admission::resources::script_needs_memory;
+use coterie_executor::cluster::poses_as_standalone;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::poses_as_standalone;
 use coterie_executor::{CommandError, CommandResult};
 use coterie_lua::Digest;
 use coterie_lua::functions::{FLAGS, FunctionFlags};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::forward::scripts::NO_SCRIPT;
 use coterie_executor::local::transaction::Unit;
 use coterie_executor::node::Node;
-use coterie_executor::node::reply_memory::ReplyMemory;
 use coterie_executor::{CommandError, reply_limit, table};
 use coterie_lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
 use coterie_protocol::text::parse_i64;

@@ -8,8 +8,8 @@ mod roles;
 mod switch;
 mod table;
 
-use coterie_executor::node::cluster_view::{ClusterView, REMOVED};
-use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, REMOVED};
 use coterie_executor::{CommandError, CommandResult, Control};
 
 use roles::{Instance, Roles};

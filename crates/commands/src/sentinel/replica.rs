@@ -1,11 +1,11 @@
 //! When a node reports the role of a replica although it follows no Redis: clients of Sentinel and load balancers
 //! choose a node by its role.
 
+use coterie_executor::clients::Client;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::endpoints::Endpoints;
-use coterie_executor::node::ports::PortKind;
 use coterie_protocol::ReplyWriter;
 
 use super::roles::{Instance, Roles};

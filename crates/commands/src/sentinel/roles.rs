@@ -1,8 +1,8 @@
 //! Which member clients of Sentinel take for the master, and which for its replicas.
 
 use coterie_cluster::topology::MemberState;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_protocol::NodeId;
 
 /// A member, as clients of Sentinel see it.

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::endpoints::Endpoints;
-use coterie_executor::node::ports::PortKind;
 
 use super::roles::{Instance, Roles};
 

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_config::redis_files;
 use coterie_engine::CheckpointError;
+use coterie_executor::messaging::monitor::Monitor;
 use coterie_executor::node::checkpoints::start_checkpoint;
-use coterie_executor::node::monitor::Monitor;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_feeds::redis_replication::outbound::save::{self, Claim};
 use coterie_protocol::text::parse_i64;

@@ -1,11 +1,11 @@
 //! `COMMANDLOG`: the slow log, and two like it for large requests and large replies.
 
 use coterie_executor::node::Node;
-use coterie_executor::node::slowlog::SlowLog;
 use coterie_executor::spec::{
     Argument, CommandSpec, Databases, Flags, Handler, Secrets, command, container, integer, one_of,
     word,
 };
+use coterie_executor::telemetry::slowlog::SlowLog;
 use coterie_executor::{CommandError, CommandResult, Control};
 
 use super::{parse_count, write_newest};

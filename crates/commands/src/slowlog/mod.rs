@@ -3,7 +3,7 @@
 pub mod command_log;
 mod table;
 
-use coterie_executor::node::slowlog::SlowLog;
+use coterie_executor::telemetry::slowlog::SlowLog;
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::ReplyWriter;
 use coterie_protocol::text::parse_i64;

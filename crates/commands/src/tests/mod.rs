@@ -15,8 +15,8 @@ use coterie_base::clock::Clock;
 use coterie_config::{Config, Durability};
 use coterie_disk::wal;
 use coterie_engine::{Engine, EngineOptions};
+use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
 use coterie_executor::session::Session;
 use coterie_protocol::Partitions;
 

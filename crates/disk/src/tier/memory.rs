@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 
 use super::address::FileId;
 use super::value_store::{PendingRead, ValueStore};

@@ -4,7 +4,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use coterie_base::seams::has_threads;
+use coterie_base::test_hooks::has_threads;
 use tokio::runtime::{Builder, Runtime};
 
 /// A value up to this size is read, checked and decompressed in a time that a worker can spare.

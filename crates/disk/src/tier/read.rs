@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-use coterie_base::seams::has_threads;
+use coterie_base::test_hooks::has_threads;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use tokio_util::task::AbortOnDropHandle;

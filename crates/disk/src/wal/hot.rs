@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 
 use super::files::{DIRECT_ALIGNMENT, File};
 use super::options::Durability;

@@ -1,9 +1,10 @@
 //! Public interface of the log.
 
-use coterie_base::cluster_version::ClusterVersion;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
+
+use coterie_base::cluster_version::ClusterVersion;
 #[cfg(not(feature = "testing"))]
 use std::thread::JoinHandle;
 use tokio::time::Instant;
@@ -21,10 +22,10 @@ use super::scheduled::{JoinHandle, vital_thread};
 use super::segment::LARGE_BYTES;
 use super::shared::{Parts, Shared};
 use super::tail::Tail;
-#[cfg(not(feature = "testing"))]
-use coterie_base::lasting::vital_thread;
 use coterie_base::lock::{Mutex, MutexGuard};
-use coterie_base::seams::{self, watch};
+#[cfg(not(feature = "testing"))]
+use coterie_base::supervision::vital_thread;
+use coterie_base::test_hooks::{self, watch};
 
 /// The write-ahead log of a node, opened by [`Log::open`]. Shared by `Arc`. All methods may be called from any thread;
 /// those that do I/O say so.
@@ -50,7 +51,7 @@ impl Log {
             large_appends: Arc::default(),
             lock: Mutex::new(Some(lock)),
         };
-        if !seams::has_threads() {
+        if !test_hooks::has_threads() {
             return Ok(log);
         }
         let spawn = |name: &'static str, work: Box<dyn FnOnce() + Send>| {
@@ -317,7 +318,7 @@ impl Log {
             if let Some(reason) = &tail.stopped {
                 return Err(io::Error::other(reason.clone()));
             }
-            assert!(seams::has_threads(), "no thread syncs a simulated log");
+            assert!(test_hooks::has_threads(), "no thread syncs a simulated log");
             tail.sync_requested = true;
             shared.flush.notify_one();
             shared.advanced.wait(&mut tail);

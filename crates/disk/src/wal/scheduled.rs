@@ -39,7 +39,7 @@ pub fn vital_thread(
             .name(name.to_owned())
             .spawn(work)
             .map(JoinHandle::Scheduled),
-        false => coterie_base::lasting::vital_thread(name, work).map(JoinHandle::System),
+        false => coterie_base::supervision::vital_thread(name, work).map(JoinHandle::System),
     }
 }
 

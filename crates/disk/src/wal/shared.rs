@@ -14,7 +14,7 @@ use super::format::Format;
 #[cfg(doc)]
 use super::log::Log;
 use coterie_base::lock::{Condvar, Mutex, place};
-use coterie_base::seams::watch;
+use coterie_base::test_hooks::watch;
 
 use super::loss::Loss;
 use super::marks::Marks;

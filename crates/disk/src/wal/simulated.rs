@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use tokio::time::Instant;
 
 use super::flusher::{Batch, Flusher, Step};

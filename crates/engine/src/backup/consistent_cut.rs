@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::DatabaseId;
 use coterie_store::Half;
 use coterie_store::effect::Effects;
-use coterie_store::intents::Intent;
-use coterie_store::intents::phase::{Evidence, Phase, committed};
+use coterie_store::linearizable::intents::Intent;
+use coterie_store::linearizable::intents::phase::{Evidence, Phase, committed};
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Item};

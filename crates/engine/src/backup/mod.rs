@@ -9,6 +9,7 @@
 
 mod base;
 mod consistent_cut;
+pub(crate) mod rebuilt;
 mod replicas;
 mod scratch;
 mod times;
@@ -20,14 +21,14 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
 use coterie_store::Half;
 use coterie_store::effect::{Stamped, Timing, encode_actor};
 
+use crate::records::sections::{self, Section};
 use crate::records::{BATCH, COORDINATED, EFFECTS, LAYOUT, PRIOR_VOTES, Payload, effects_of};
-use crate::sections::{self, Section};
 use crate::{Engine, MANY};
 
-pub use crate::recovery::rebuilt::Rebuilt;
 pub use base::Base;
 pub use base::BasePart;
 pub use consistent_cut::{ConsistentCut, Trace, TransactionRecord};
+pub use rebuilt::Rebuilt;
 pub use replicas::{MergedWrite, Position};
 pub use scratch::Directory;
 pub(crate) use scratch::Scratch;

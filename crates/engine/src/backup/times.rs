@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{Change, Item, Position, encode_change};
-use crate::past::decode_changes;
+use crate::records::payloads::decode_changes;
 use crate::records::{JOINED, Payload};
 
 /// The earliest and latest time of each transaction that came with the start of a term. Such a one has a record for each

@@ -1,9 +1,10 @@
 //! This node's history for the change feed: the part of the log that is retained, and readers of it.
 
+pub mod chunks;
 mod expiries;
 mod reader;
 mod reorder;
-mod retention;
+pub(crate) mod retention;
 mod standalone;
 #[cfg(test)]
 mod tests;

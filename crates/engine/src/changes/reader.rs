@@ -12,9 +12,9 @@ use super::track::Track;
 use super::{
     ChangeRange, ChangeRecord, ChangeSection, ChangeSlice, Missing, Retention, ends_history,
 };
-use crate::history::SLICE_BYTES;
+use crate::linearizable::history::SLICE_BYTES;
+use crate::records::sections::{self, Section};
 use crate::records::{COORDINATED, EFFECTS, FOLLOWED, RECEIVED};
-use crate::sections::{self, Section};
 use crate::{Engine, MANY};
 
 /// A reader of the history. It keeps no segment from being removed.

@@ -9,14 +9,14 @@ use coterie_disk::wal::{LogOffset, Loss, Record};
 use coterie_order::Position;
 use coterie_protocol::PartitionId;
 use coterie_store::PartitionGuard;
-use coterie_store::log_index::LogIndex;
+use coterie_store::linearizable::log_index::LogIndex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::standalone::{Boundary, Terms};
 use crate::Engine;
-use crate::checkpoint::{LAYOUT_BYTES, layout_payload};
-use crate::history::history_start;
-use crate::ordered::numbers;
+use crate::checkpoint::{LAYOUT_BYTES, layout_payload, split_metadata};
+use crate::linearizable::history::history_start;
+use crate::records::payloads::numbers;
 use crate::records::{LAYOUT, node_header};
 
 /// The state of retention, as a [`LAYOUT`] record and the metadata of a checkpoint end with it: little-endian `u64`s.
@@ -237,4 +237,8 @@ impl Engine {
         }
         Ok(())
     }
+}
+
+pub(crate) fn decode_retention(metadata: &[u8]) -> Retention {
+    Retention::decode(split_metadata(metadata).1)
 }

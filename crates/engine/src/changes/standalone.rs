@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_disk::wal::{LogOffset, Record};
 use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};

@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use coterie_disk::wal::{LogOffset, Record};
 use coterie_order::{Position, Term};
 use coterie_protocol::{PartitionId, Version};
-use coterie_store::log_index::Anchor;
+use coterie_store::linearizable::log_index::Anchor;
 
 use super::standalone::{Boundary, is_standalone};
 use super::{ChangeRange, ChangeSection, Missing, Retention};
 use crate::Engine;
-use crate::history::{Cursor, LoggedChange};
+use crate::linearizable::history::Cursor;
+use crate::records::payloads::LoggedChange;
+use crate::records::sections::{self, Section};
 use crate::records::{
     CHANGED_OVER, COPY, EFFECTS, FORGET, JOINED, MODES, Payload, REPLAYED, REWOUND, START,
 };
-use crate::sections::{self, Section};
 
 /// The state of reading one partition.
 pub(super) struct Track {

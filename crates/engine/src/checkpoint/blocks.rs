@@ -17,15 +17,14 @@
 use coterie_disk::tier::compression;
 use coterie_order::PartitionCopy;
 use coterie_protocol::{Actor, DatabaseId, Epoch, Stamp, Version};
-use coterie_store::divergence::Progress;
 use coterie_store::effect::{Effect, Effects, MalformedEffect, Stamped};
-use coterie_store::log_index::LogIndex;
+use coterie_store::linearizable::divergence::Progress;
+use coterie_store::linearizable::log_index::LogIndex;
 use coterie_store::{AccessClock, Half, Partition, PartitionGuard};
 
-use crate::modes::{Modes, replay_modes};
-use crate::ordered::{decode_copy, encode_copy, numbers};
-use crate::past::COPY_BYTES;
-use crate::recovery::Problem;
+use crate::records::Problem;
+use crate::records::modes::{Modes, replay_modes};
+use crate::records::payloads::{COPY_BYTES, decode_copy, encode_copy, numbers};
 
 /// Size of a block's form and database, in bytes.
 pub(super) const HEADER_BYTES: usize = 3;

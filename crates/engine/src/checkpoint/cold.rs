@@ -4,7 +4,7 @@ use std::io;
 
 use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_protocol::DatabaseId;
-use coterie_store::cold::{PinnedQueue, UnreadableKey};
+use coterie_store::partition::pinned::{PinnedQueue, UnreadableKey};
 use coterie_store::{Entry, Partition};
 
 use super::blocks::{begin_stubs, encode_entry};

@@ -24,7 +24,6 @@ use coterie_store::{Half, Walker};
 use tokio::sync::watch;
 
 use crate::Engine;
-use crate::changes::Retention;
 use crate::space::Expected;
 
 /// Ratio of rest to work while a checkpoint is written, so that commands on the same core go on.
@@ -341,15 +340,11 @@ pub(crate) fn layout_payload(layout: Partitions) -> Vec<u8> {
 }
 
 /// Splits a checkpoint's metadata into the received offsets and the state of retention.
-fn split_metadata(metadata: &[u8]) -> (&[u8], &[u8]) {
+pub(crate) fn split_metadata(metadata: &[u8]) -> (&[u8], &[u8]) {
     let rest = metadata.get(LAYOUT_BYTES..).unwrap_or_default();
     let (marks, _) = rest.as_chunks::<MARK_BYTES>();
     let last = marks.iter().position(|mark| *mark == BEFORE_RETENTION);
     rest.split_at(last.map_or(rest.len(), |last| (last + 1) * MARK_BYTES))
-}
-
-pub(crate) fn decode_retention(metadata: &[u8]) -> Retention {
-    Retention::decode(split_metadata(metadata).1)
 }
 
 /// Returns the received offsets in a checkpoint's metadata, by actor.

@@ -7,11 +7,11 @@ use coterie_disk::wal::{self, LogOffset, Record};
 use coterie_protocol::{DatabaseId, Stamp};
 use coterie_store::effect::{Effect, Stamped};
 
-use super::{Problem, RecoveryError, check_layout, values};
+use super::{RecoveryError, check_layout, values};
+use crate::EngineOptions;
 use crate::checkpoint::{Manifest, database_of};
-use crate::records::{LAYOUT, PRIOR_VOTES, Payload};
-use crate::value_files::local_files;
-use crate::{EngineOptions, sections};
+use crate::records::{LAYOUT, PRIOR_VOTES, Payload, Problem, sections};
+use crate::recovery::value_files::local_files;
 
 /// The findings about an intact data directory.
 #[derive(Default)]

@@ -4,19 +4,20 @@ use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 use coterie_store::effect::{Effect, Stamped, Timing};
 use coterie_store::{AccessClock, Half};
 
-use super::{Change, Loader, Loading, Problem};
-use crate::sections::Section;
+use super::{Change, Loader, Loading};
+use crate::records::Problem;
+use crate::records::sections::Section;
 
 /// The versions of a change. A replica's own are ahead if it has had uncommitted changes, or has led with a fast clock.
 #[derive(Clone, Copy)]
-pub(super) struct Versions {
+pub(crate) struct Versions {
     pub own: Version,
     pub leader: Version,
 }
 
 impl Loader<'_> {
     /// Replays the effects of a record whose version is ahead of the leader's.
-    pub(super) fn replay_ahead(
+    pub(crate) fn replay_ahead(
         &mut self,
         record: &Section<'_>,
         leader: Version,
@@ -32,7 +33,7 @@ impl Loader<'_> {
 
 impl Loading<'_> {
     /// Replays the selected effects of a leader's change.
-    pub(super) fn replay_followed(
+    pub(crate) fn replay_followed(
         &mut self,
         versions: Versions,
         (database, effects): (DatabaseId, &[u8]),
@@ -56,7 +57,7 @@ impl Loading<'_> {
 
     /// Removes what a logged expiry names, but leaves the key's version: the next change may have the same one. The stamp is
     /// the leader's, so it gives the time, but can't be compared with this replica's versions.
-    pub(super) fn replay_expiry(
+    pub(crate) fn replay_expiry(
         &mut self,
         (database, _, stamp, stamped): Change<'_, '_>,
         key: &[u8],

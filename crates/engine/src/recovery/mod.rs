@@ -7,11 +7,13 @@
 pub(crate) mod check;
 mod followed;
 mod old_copies;
-pub(crate) mod rebuilt;
-mod replay;
+pub(crate) mod replay;
 mod resync;
 mod share;
+#[cfg(test)]
+pub(crate) mod tests;
 mod unsettled;
+pub mod value_files;
 mod values;
 
 use std::path::Path;
@@ -23,15 +25,15 @@ use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError};
 use coterie_disk::wal::{Log, LogOffset, Loss, OpenError};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 use coterie_store::access::LfuSettings;
-use coterie_store::effect::MalformedEffect;
 use coterie_store::{AccessClock, Store};
 
-use crate::checkpoint::{Checkpoints, Manifest, decode_received, decode_retention, layout_payload};
-use crate::eviction::Pool;
-use crate::old_copies::{OldCopies, OldCopyEnds};
-use crate::reclaimer::Reclaimer;
-use crate::records::{LAYOUT, node_header};
-use crate::replicated::Marks;
+use crate::changes::retention::decode_retention;
+use crate::checkpoint::{Checkpoints, Manifest, decode_received, layout_payload};
+use crate::eventual::Marks;
+use crate::linearizable::old_copies::{OldCopies, OldCopyEnds};
+use crate::memory::eviction::Pool;
+use crate::memory::reclaimer::Reclaimer;
+use crate::records::{LAYOUT, Problem, node_header};
 use crate::space::Expected;
 use crate::tiering::{TierOptions, Tiering};
 use crate::{Engine, EngineOptions, FORMAT, Watch};
@@ -95,20 +97,6 @@ pub enum RecoveryError {
     /// A thread could not be started.
     #[error("can't start a thread: {0}")]
     Thread(#[from] std::io::Error),
-}
-
-/// What can be wrong with a record or block whose checksum is correct.
-#[derive(Debug, thiserror::Error)]
-pub enum Problem {
-    /// An effect is malformed.
-    #[error(transparent)]
-    Effect(#[from] MalformedEffect),
-    /// The kind of record is unknown.
-    #[error("unknown kind {0}: written by a newer version?")]
-    Kind(u8),
-    /// The structure of the block is malformed.
-    #[error("malformed block")]
-    Block,
 }
 
 /// Results of recovery, for the log and `INFO`.
@@ -180,7 +168,7 @@ pub(crate) fn open(
         interruptions: Arc::default(),
         working_memory,
         backlogs: Default::default(),
-        appliers: crate::appliers::Appliers::new(options.threads),
+        appliers: crate::linearizable::appliers::Appliers::new(options.threads),
         precopier: Default::default(),
         prior_votes: Default::default(),
         old_copies: coterie_base::lock::Mutex::new(OldCopies::new(options.partitions.count())),
@@ -192,7 +180,7 @@ pub(crate) fn open(
         cluster_format: ClusterVersion::OLDEST_WRITTEN.format().into(),
         tracks_written_keys: Default::default(),
         fillings: Default::default(),
-        unlogged_locks: crate::key_locks::UnloggedLocks::new(options.partitions),
+        unlogged_locks: crate::transaction::unlogged_locks::UnloggedLocks::new(options.partitions),
         time: Default::default(),
         reclaimer: Reclaimer::start()?,
         claimed_bytes: Default::default(),

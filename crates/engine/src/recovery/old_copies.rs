@@ -4,9 +4,9 @@ use coterie_disk::wal::Record;
 use coterie_order::{PartitionCopy, Position, State};
 use coterie_store::Half;
 
-use super::{Load, Loading, Problem};
-use crate::records::{COORDINATED, FORGET, Payload, RECEIVED};
-use crate::sections::{self, Section};
+use super::{Load, Loading};
+use crate::records::sections::{self, Section};
+use crate::records::{COORDINATED, FORGET, Payload, Problem, RECEIVED};
 use crate::{CheckpointError, Engine, OldCopyEnds};
 
 impl Load<'_> {
@@ -47,13 +47,13 @@ impl Load<'_> {
 
 impl Loading<'_> {
     /// Returns whether a record comes after the old copy that is loaded. Eventually consistent databases don't go back.
-    pub(super) fn is_after_old_copy(&self, record: &Section<'_>) -> bool {
+    pub(crate) fn is_after_old_copy(&self, record: &Section<'_>) -> bool {
         self.old_copy_end.is_some_and(|end| record.end > end)
             && !matches!(record.kind, COORDINATED | RECEIVED | FORGET)
     }
 
     /// Takes from such a record only its version, its vote, and whether the log may have lost changes.
-    pub(super) fn pass_over(&mut self, record: &Section<'_>) -> Result<(), Problem> {
+    pub(crate) fn pass_over(&mut self, record: &Section<'_>) -> Result<(), Problem> {
         self.partition.show(Half::Ordered);
         self.partition.clock().observe(record.version);
         if let Payload::Copy(later) | Payload::Joined(later, _) = record.decoded()? {
@@ -74,7 +74,7 @@ impl Loading<'_> {
 impl Engine {
     /// Makes the old copies that were loaded the state of the directory. Until then, no state of a replica may be logged: after
     /// a crash, it would follow the records that were passed over.
-    pub(super) fn adopt_old_copies(&self, ends: &OldCopyEnds) -> Result<(), CheckpointError> {
+    pub(crate) fn adopt_old_copies(&self, ends: &OldCopyEnds) -> Result<(), CheckpointError> {
         for id in ends.keys() {
             let mut guard = self.store.lock(*id);
             // Its anchors lead to those records.

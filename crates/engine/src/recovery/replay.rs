@@ -4,30 +4,30 @@ use coterie_disk::wal::{LogOffset, Record};
 use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
 use coterie_store::effect::{EXPIRY, Effect, Stamped, Timing};
-use coterie_store::replies::Source;
+use coterie_store::linearizable::replies::Source;
 use coterie_store::{AccessClock, Half, PartitionGuard, Store};
 
 use super::followed::Versions;
 use super::unsettled::Unsettled;
-use super::{Problem, RecoveryError, check_layout};
+use super::{RecoveryError, check_layout};
 use crate::MANY;
-use crate::filling::replace_part;
-use crate::modes::replay_modes;
-use crate::past::decode_changes;
-use crate::records::{CHANGED_OVER, LAYOUT, PRIOR_VOTES, Payload, Shipped};
-use crate::replicated::Marks;
-use crate::sections::{self, Section};
+use crate::eventual::Marks;
+use crate::linearizable::snapshot_transfer::replace_part;
+use crate::records::modes::replay_modes;
+use crate::records::payloads::decode_changes;
+use crate::records::sections::{self, Section};
+use crate::records::{CHANGED_OVER, LAYOUT, PRIOR_VOTES, Payload, Problem, Shipped};
 
 /// The part of the log that a format before 9 has written. There, a single server did not state the time of a change whose
 /// version was ahead of its clock. Those changes are at least not later than the upgrade.
 #[derive(Clone, Copy)]
-pub(super) struct Untimed {
+pub(crate) struct Untimed {
     pub end: LogOffset,
     /// When the format was raised, in Unix milliseconds.
     pub left_ms: u64,
 }
 
-pub(super) struct Loader<'a> {
+pub(crate) struct Loader<'a> {
     pub store: &'a Store,
     marks: &'a Marks,
     /// Whether this thread records up to where other nodes' records were received.
@@ -38,7 +38,7 @@ pub(super) struct Loader<'a> {
     pub untimed: Option<Untimed>,
 }
 
-pub(super) struct Loading<'a> {
+pub(crate) struct Loading<'a> {
     pub partition: PartitionGuard<'a>,
     /// Version at which the checkpoint's walk of the partition began.
     pub start: Version,
@@ -193,7 +193,7 @@ impl<'a> Loader<'a> {
 }
 
 /// An effect of a record: its database, its stamp, and whether it is to be merged rather than applied.
-pub(super) type Change<'e, 'p> = (DatabaseId, &'e Effect<'p>, Stamp, bool);
+pub(crate) type Change<'e, 'p> = (DatabaseId, &'e Effect<'p>, Stamp, bool);
 
 impl<'a> Loading<'a> {
     pub fn new(store: &'a Store, id: PartitionId) -> Self {

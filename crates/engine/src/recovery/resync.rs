@@ -2,17 +2,18 @@
 
 use coterie_disk::wal::{LogOffset, Record};
 use coterie_store::AccessClock;
-use coterie_store::divergence::is_replayed;
+use coterie_store::linearizable::divergence::is_replayed;
 
 use super::followed::Versions;
-use super::{Loader, Loading, Problem};
-use crate::history::{LoggedChange, index_interval_bytes};
-use crate::records::COPY;
-use crate::sections::Section;
+use super::{Loader, Loading};
+use crate::linearizable::history::index_interval_bytes;
+use crate::records::payloads::LoggedChange;
+use crate::records::sections::Section;
+use crate::records::{COPY, Problem};
 
 impl Loader<'_> {
     /// Adds anchors before a record is replayed, if the log has grown enough since the `last` ones.
-    pub(super) fn index_before(&mut self, record: &Record<'_>, last: &mut LogOffset) {
+    pub(crate) fn index_before(&mut self, record: &Record<'_>, last: &mut LogOffset) {
         let interval = index_interval_bytes(self.store.layout().count());
         if record.offset.to_u64() - last.to_u64() >= interval {
             *last = record.offset;
@@ -23,7 +24,7 @@ impl Loader<'_> {
     }
 
     /// Adds an anchor after a record with which a history may begin.
-    pub(super) fn index_after(&mut self, record: &Record<'_>) {
+    pub(crate) fn index_after(&mut self, record: &Record<'_>) {
         if record.kind == COPY
             && let Some(loading) = self.loading(record.partition)
         {
@@ -42,7 +43,7 @@ impl Loading<'_> {
     }
 
     /// Replays a `REWOUND` or `REPLAYED` record.
-    pub(super) fn replay_history(
+    pub(crate) fn replay_history(
         &mut self,
         record: &Section<'_>,
         logged: &LoggedChange<'_>,

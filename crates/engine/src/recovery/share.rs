@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 
 use coterie_base::lock::{Mutex, RwLock, place};
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 use coterie_base::working_memory::Consumer;
 use coterie_disk::tier::{Address, FileId};
 use coterie_disk::wal::checkpoint::Checkpoint;
@@ -16,9 +16,9 @@ use super::unsettled::Unsettled;
 use super::{Loader, Loading, RecoveryError, Untimed};
 use crate::changes::Retention;
 use crate::checkpoint::{has_shelves, restore_block};
-use crate::preloading::Missing;
+use crate::records::sections::{self, Section};
 use crate::records::{LAYOUT, PRIOR_VOTES, Payload};
-use crate::sections::{self, Section};
+use crate::tiering::preloading::Missing;
 use crate::{Engine, MANY, OldCopyEnds};
 
 /// Size of the records and cold values after which a thread looks at the memory limit again.
@@ -27,7 +27,7 @@ const BATCH_BYTES: Limit = Limit::new(512 << 10).in_unit_tests(1 << 10);
 const REPLY_BYTES: usize = 8 << 20;
 
 /// The state that the threads of a recovery share.
-pub(super) struct Load<'a> {
+pub(crate) struct Load<'a> {
     pub engine: &'a Engine,
     /// The number of the first value file that recovery writes.
     pub first_file: FileId,

@@ -8,13 +8,13 @@ use std::sync::OnceLock;
 use coterie_disk::wal::Recovery;
 use coterie_protocol::{Actor, DatabaseId, Version};
 use coterie_store::effect::{Effect, Effects};
-use coterie_store::replies::Source;
+use coterie_store::linearizable::replies::Source;
 
-use crate::past::decode_changes;
 use crate::records::Payload;
-use crate::sections::{self, Section};
+use crate::records::payloads::decode_changes;
+use crate::records::sections::{self, Section};
 
-pub(super) struct Unsettled<'a> {
+pub(crate) struct Unsettled<'a> {
     log: &'a Recovery,
     /// A version that a record of another partition has too only costs a needless reply.
     versions: OnceLock<BTreeSet<Version>>,

@@ -10,10 +10,10 @@ use coterie_disk::wal::{self, OpenError};
 
 use super::RecoveryError;
 use crate::checkpoint::Manifest;
+use crate::recovery::value_files::{local_files, move_unlisted};
 use crate::tiering::{TierOptions, Tiering};
-use crate::value_files::{local_files, move_unlisted};
 
-pub(super) fn failure(directory: &Path, source: io::Error) -> RecoveryError {
+pub(crate) fn failure(directory: &Path, source: io::Error) -> RecoveryError {
     RecoveryError::Log(OpenError::Io {
         action: "recovering the disk tier of",
         path: directory.to_owned(),
@@ -22,7 +22,7 @@ pub(super) fn failure(directory: &Path, source: io::Error) -> RecoveryError {
 }
 
 /// Refuses to create a data directory beside value files, all of which it would delete.
-pub(super) fn check_new(directory: &Path, options: &TierOptions) -> io::Result<()> {
+pub(crate) fn check_new(directory: &Path, options: &TierOptions) -> io::Result<()> {
     let list = || match &options.values {
         Some(values) => values.list(),
         None => local_files(directory).list(),
@@ -37,7 +37,7 @@ pub(super) fn check_new(directory: &Path, options: &TierOptions) -> io::Result<(
 
 /// Checks that the files of the latest checkpoint exist, and deletes those that no start will need. If
 /// `keeps_unlisted`, they are renamed instead, since a repair may have been interrupted before it did so.
-pub(super) fn recover(
+pub(crate) fn recover(
     directory: &Path,
     tiering: &Tiering,
     mut latest: Manifest,
@@ -77,7 +77,7 @@ pub(super) fn recover(
 }
 
 /// Checks that all files of a checkpoint exist.
-pub(super) fn check_present(
+pub(crate) fn check_present(
     directory: &Path,
     manifest: &Manifest,
     exists: impl Fn(FileId) -> bool,

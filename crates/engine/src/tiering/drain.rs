@@ -2,7 +2,7 @@
 
 use coterie_disk::tier::{Address, ReadError};
 use coterie_store::ColdShelf;
-use coterie_store::cold::Wait;
+use coterie_store::value::cold::Wait;
 
 use super::shelves::for_each_shelved;
 use super::sweep::{Found, Lock, Sweep};

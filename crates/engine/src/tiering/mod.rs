@@ -10,6 +10,7 @@ mod disk;
 mod drain;
 mod hand;
 mod numbers;
+pub mod preloading;
 mod pressure;
 pub mod remembered;
 mod replicas;

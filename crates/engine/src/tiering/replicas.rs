@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_base::databases::Databases;
 use coterie_disk::tier::{Address, Loaded};
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::module::MERGED_BYTES_MAX;
+use coterie_store::value::module::MERGED_BYTES_MAX;
 use coterie_store::{ColdShelf, Entry, Half, Kind, Partition, ShelfCopy};
 
 use super::Tiering;
 use super::sweep::{Lock, Sweep};
 use crate::Engine;
-use crate::preloading::Window;
+use crate::tiering::preloading::Window;
 
 /// A sample ends after this many entries, or with this many bytes of keys or of values.
 const VISITED_MAX: usize = 64 * 1024;

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use coterie_base::seams::has_threads;
+use coterie_base::test_hooks::has_threads;
 use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
-use coterie_store::cold::{ValueCopy, Wait};
+use coterie_store::cold::ValueCopy;
+use coterie_store::value::cold::Wait;
 use coterie_store::{ColdShelf, Entry, Partition, ShelfCopy, Store};
 
 use super::Tiering;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coterie_base::lock::Mutex;
 use coterie_disk::tier::{self, Address, FileId, FilePin, Loaded, ReadError, Tier};
 use coterie_store::Store;
-use coterie_store::cold::{ColdError, ColdSource, Wait};
+use coterie_store::value::cold::{ColdError, ColdSource, Wait};
 use tokio::sync::Notify;
 
 use super::Tiering;

@@ -5,12 +5,12 @@ use std::ops::Range;
 use coterie_disk::tier::{MemoryStore, ValueStore};
 use coterie_disk::wal;
 use coterie_protocol::{DatabaseId, Partitions};
-use coterie_store::cold::Wait;
 use coterie_store::effect::{Effect, StringEncoding};
+use coterie_store::value::cold::Wait;
 use tempfile::TempDir;
 
 use super::*;
-use crate::recovery_tests::{moment, wait_for_room};
+use crate::recovery::tests::{moment, wait_for_room};
 use crate::{Engine, EngineOptions, Scope};
 
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;

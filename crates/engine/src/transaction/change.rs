@@ -3,7 +3,8 @@
 use coterie_disk::wal::NoRoom;
 use coterie_protocol::{DatabaseId, Request, Stamp, Version};
 use coterie_store::effect::{Effect, Kind, StringEncoding};
-use coterie_store::{element_effect, tap};
+use coterie_store::element_effect;
+use coterie_store::partition::tap;
 use smallvec::SmallVec;
 
 use super::Transaction;

@@ -7,8 +7,7 @@ use coterie_store::PartitionGuard;
 use coterie_store::effect::{Effect, Effects, MovedFrom, encode_database, encode_skip};
 
 use super::Transaction;
-use crate::records::EFFECTS;
-use crate::sections;
+use crate::records::{EFFECTS, sections};
 
 /// Consecutive effects on one key, or one effect on a whole database.
 #[derive(Clone, Copy)]

@@ -1,9 +1,9 @@
 //! Finds the key locks of distributed transactions that are in a request's way, and queues the request behind them (X1).
 
-use coterie_store::intents::{Intent, Intents};
+use coterie_store::linearizable::intents::{Intent, Intents};
 
 use super::Transaction;
-use crate::long_commands::End;
+use crate::transaction::long_commands::End;
 
 /// Why a key can't be used.
 pub enum Locked {
@@ -36,7 +36,7 @@ impl Transaction<'_> {
     /// Checks that none of these keys is locked.
     #[cold]
     pub fn check_keys(&mut self, keys: &mut dyn Iterator<Item = &[u8]>) -> Result<(), Locked> {
-        coterie_base::seams::plant!(IgnoresKeyLocks, return Ok(()));
+        coterie_base::test_hooks::plant!(IgnoresKeyLocks, return Ok(()));
         for key in keys {
             self.queue_behind(self.guard(key), |intent| intent.locks.contains(key))?;
         }

@@ -7,8 +7,8 @@ use coterie_base::lock::Mutex;
 use coterie_disk::tier::Loaded;
 use coterie_protocol::DatabaseId;
 use coterie_store::ColdShelf;
-use coterie_store::cold::{ColdError, Wait};
 use coterie_store::effect::Effect;
+use coterie_store::value::cold::{ColdError, Wait};
 
 use super::Transaction;
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use coterie_protocol::{Actor, DatabaseId, Stamp};
+use coterie_store::Entry;
 use coterie_store::effect::{Effect, Kind, StringEncoding};
-use coterie_store::{Entry, module};
+use coterie_store::value::module;
 
 use super::Transaction;
 

@@ -2,11 +2,14 @@
 
 mod change;
 mod claim;
+pub(crate) mod creation_pins;
 mod extend;
 mod group;
 mod key_locks;
 pub mod links;
 mod loading;
+pub mod loads;
+pub mod long_commands;
 mod long_write;
 mod lookup;
 mod merge;
@@ -15,12 +18,14 @@ mod narrowing;
 mod notices;
 #[cfg(test)]
 mod observer_tests;
+pub(crate) mod precopy;
 mod record;
 mod region;
 mod reply;
 mod siblings;
 mod staging;
 mod temporary;
+pub(crate) mod unlogged_locks;
 
 use std::sync::OnceLock;
 
@@ -30,7 +35,7 @@ use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
 use coterie_store::{Half, Partition, PartitionGuard, Store, View};
 use smallvec::SmallVec;
 
-use crate::watch::{Notice, Wanted};
+use crate::notices::watch::{Notice, Wanted};
 use crate::{Engine, Moment};
 pub use key_locks::Locked;
 pub use narrowing::Beside;
@@ -318,7 +323,7 @@ impl<'a> Transaction<'a> {
     /// where replicas merge, nobody while that is about to end.
     #[inline(always)]
     pub fn is_led(&self) -> bool {
-        coterie_base::seams::plant!(FollowerWrites, return true);
+        coterie_base::test_hooks::plant!(FollowerWrites, return true);
         !self.any_partition(|guard| !guard.is_led())
             && (!self.is_replicated() || self.takes_writes(self.moment.database))
     }

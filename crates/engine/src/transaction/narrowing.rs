@@ -88,7 +88,7 @@ mod tests {
     use coterie_store::effect::{Effect, StringEncoding};
 
     use super::*;
-    use crate::recovery_tests::{moment, open, wait_for_room};
+    use crate::recovery::tests::{moment, open, wait_for_room};
     use crate::{EvictionPolicy, EvictionSettings, ExpiryCycle, Scope};
 
     const NOW_MS: u64 = 1_700_000_000_000;

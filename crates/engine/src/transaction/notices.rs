@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, Version};
 use coterie_store::{Entry, ValueType};
 
 use super::Transaction;
-use crate::watch::Notice;
+use crate::notices::watch::Notice;
 use crate::{Basis, Report};
 
 impl Transaction<'_> {

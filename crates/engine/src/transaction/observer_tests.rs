@@ -7,14 +7,14 @@ use coterie_base::events::EventClasses;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_rdb::tap::payload;
 use coterie_store::effect::{Effect, StringEncoding};
-use coterie_store::marks::Subscription;
-use coterie_store::tap::{KeyEncoder, Outlet, Snapshot, Tally, Told};
+use coterie_store::keyspace::marks::Subscription;
+use coterie_store::partition::tap::{KeyEncoder, Outlet, Snapshot, Tally, Told};
 use coterie_store::{Entry, Kind, Partition, Walker, element_effect};
 use proptest::prelude::*;
 
 use super::Transaction;
-use crate::recovery_tests::{moment, open};
-use crate::watch::Wanted;
+use crate::notices::watch::Wanted;
+use crate::recovery::tests::{moment, open};
 use crate::{Engine, Notice, Scope};
 
 const NOW_MS: u64 = 2000;

@@ -7,14 +7,15 @@ use coterie_base::events::EventClasses;
 use coterie_disk::wal::{LogOffset, RecordHeader};
 use coterie_protocol::{DatabaseId, Version};
 use coterie_store::effect::{Effect, Effects, StringEncoding, encode_actor, encode_database};
-use coterie_store::{Aside, Expiry, Keyspace, tap};
+use coterie_store::partition::tap;
+use coterie_store::{Aside, Expiry, Keyspace};
 use smallvec::SmallVec;
 
 use super::Transaction;
 use super::moving::Move;
 use crate::MANY;
+use crate::notices::watch::Notice;
 use crate::records::{COORDINATED, EFFECTS, effects_of};
-use crate::watch::Notice;
 
 /// Size of the scratch space, in bytes, that is kept after use.
 const KEPT_BYTES: usize = 64 * 1024;

@@ -3,7 +3,7 @@
 use coterie_protocol::DatabaseId;
 use coterie_store::Half;
 use coterie_store::effect::Effect;
-use coterie_store::region::{Access, RegionTable};
+use coterie_store::linearizable::region::{Access, RegionTable};
 
 use super::Transaction;
 

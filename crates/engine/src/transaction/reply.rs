@@ -1,10 +1,12 @@
-//! Chooses the values to which a recorded reply refers instead of repeating them: see [`coterie_store::replies`].
+//! Chooses the values to which a recorded reply refers instead of repeating them: see [`coterie_store::linearizable::replies`].
 
 use std::collections::BTreeSet;
 
 use coterie_protocol::{DatabaseId, Request};
 use coterie_store::effect::Effect;
-use coterie_store::replies::{REBUILT_BYTES_MAX, REPLY_BYTES_MAX, Selection, Source, long_strings};
+use coterie_store::linearizable::replies::{
+    REBUILT_BYTES_MAX, REPLY_BYTES_MAX, Selection, Source, long_strings,
+};
 
 use super::Transaction;
 use super::record::Undo;

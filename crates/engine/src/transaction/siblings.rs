@@ -1,10 +1,10 @@
-//! Changes of strings in a database that keeps [siblings](coterie_store::siblings).
+//! Changes of strings in a database that keeps [siblings](coterie_store::value::siblings).
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 use coterie_store::Entry;
 use coterie_store::effect::{Effect, Kind, StringEncoding, encode_stamp};
-use coterie_store::siblings::field_of;
+use coterie_store::value::siblings::field_of;
 
 use super::Transaction;
 

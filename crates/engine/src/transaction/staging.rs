@@ -6,8 +6,8 @@ use coterie_base::events::EventClasses;
 use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, Version};
 use coterie_store::effect::{Effect, Effects, MalformedEffect};
-use coterie_store::intents::phase::committed;
-use coterie_store::intents::{Changes, Event, Intent, Intents, Staged};
+use coterie_store::linearizable::intents::phase::committed;
+use coterie_store::linearizable::intents::{Changes, Event, Intent, Intents, Staged};
 use coterie_store::{Departure, Entry};
 
 use super::Transaction;
@@ -174,7 +174,7 @@ impl Transaction<'_> {
 
     /// Keeps keys from expiring before the commit that would prolong their lives (X7).
     pub fn postpone_expiries(&mut self, intent: &mut Intent) {
-        coterie_base::seams::plant!(ExpiresWhilePrepared, return);
+        coterie_base::test_hooks::plant!(ExpiresWhilePrepared, return);
         for (key, databases) in &mut intent.changes {
             for (&database, staged) in databases.iter_mut().filter(|(_, it)| !it.replaces) {
                 let (before, at) = (
@@ -276,12 +276,12 @@ fn interned(name: &str) -> Option<&'static str> {
 mod tests {
     use std::sync::Arc;
 
-    use coterie_store::tap::Outlet;
+    use coterie_store::partition::tap::Outlet;
     use coterie_store::{Kind, Walker, element_effect};
 
     use super::*;
-    use crate::recovery_tests::{moment, open, wait_for_room};
-    use crate::watch::Wanted;
+    use crate::notices::watch::Wanted;
+    use crate::recovery::tests::{moment, open, wait_for_room};
 
     const DATABASE: DatabaseId = DatabaseId::DEFAULT;
 

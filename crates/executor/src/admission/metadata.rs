@@ -7,8 +7,8 @@ use super::permissions::database_of;
 use crate::CommandError;
 use crate::batch::Batch;
 use crate::delay::Delay;
+use crate::metadata::lease::{Contact, MetadataState};
 use crate::node::Node;
-use crate::node::metadata_lease::{Contact, MetadataState};
 use crate::session::{Session, multi};
 use crate::spec::{CommandSpec, Flags, Handler};
 

@@ -2,8 +2,8 @@
 
 use super::Source;
 use super::seal::{LOADING, SEALED};
+use crate::clients::blocked::End;
 use crate::node::Node;
-use crate::node::blocked::End;
 use crate::session::Origin;
 use crate::spec::Flags;
 use crate::{CommandError, CommandResult, reply, table};

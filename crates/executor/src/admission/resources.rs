@@ -4,7 +4,7 @@ use coterie_disk::wal::NoRoom;
 use coterie_engine::Transaction;
 use coterie_lua::functions::FunctionFlags;
 use coterie_protocol::{OwnedRequest, Request};
-use coterie_replication::ordered::ROOM_BYTES;
+use coterie_replication::linearizable::ROOM_BYTES;
 use coterie_store::effect::Effect;
 
 use crate::batch::Batch;

@@ -2,8 +2,8 @@
 
 use coterie_protocol::RespVersion;
 
+use crate::cluster::REMOVED;
 use crate::node::Node;
-use crate::node::cluster_view::REMOVED;
 use crate::session::Session;
 use crate::spec::{CommandSpec, Flags};
 use crate::{CommandError, CommandResult};

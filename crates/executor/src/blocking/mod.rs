@@ -19,13 +19,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use coterie_base::working_memory::PoolExhausted;
-use coterie_engine::loads::Missing;
+use coterie_engine::transaction::loads::Missing;
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request, RespVersion};
 use coterie_store::{Entry, Kind};
 use tokio::time::Instant;
 
+use crate::clients::blocked::Interest;
 use crate::node::Node;
-use crate::node::blocked::Interest;
 use crate::node::long_commands::End;
 use crate::reply::{Refusal, Status, encoded};
 use crate::routing::leader::reaches_majorities;

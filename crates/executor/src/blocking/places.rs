@@ -24,8 +24,8 @@ use super::Patience;
 use super::attempt::{Attempt, Resumed};
 use super::park::until;
 use super::serve::{await_woken, serve};
+use crate::clients::blocked::{Waiting, Wake};
 use crate::node::Node;
-use crate::node::blocked::{Waiting, Wake};
 use crate::session::Session;
 
 /// The argument of an `AWAIT` that lasts as long as its connection. Earlier versions ignore it.

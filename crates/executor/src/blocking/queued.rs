@@ -5,11 +5,11 @@ use std::sync::Arc;
 use coterie_protocol::Request;
 use tokio::time::Instant;
 
+use crate::clients::blocked::{End, Waiting, Wake};
 use crate::node::Node;
-use crate::node::blocked::{End, Waiting, Wake};
-use crate::node::statistics::Entered;
 use crate::routing::router::{Router, Way};
 use crate::session::{Origin, Session};
+use crate::telemetry::statistics::Entered;
 use crate::{CommandError, table};
 
 /// A client in the queues of this node. There may be many, so it keeps nothing that its place has, too.

@@ -8,9 +8,9 @@ use coterie_store::{Entry, Kind};
 
 use super::Patience;
 use super::attempt::{Attempt, Resumed};
+use crate::clients::blocked::{Claim, Waiter};
 use crate::distributed::awaited;
 use crate::node::Node;
-use crate::node::blocked::{Claim, Waiter};
 use crate::session::Session;
 use crate::spec::Flags;
 use crate::table::{self, Registry};

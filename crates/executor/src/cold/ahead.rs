@@ -1,7 +1,7 @@
 //! Reads the cold values of several commands together: those of a pipeline, a transaction or a script's declared keys.
 
 use coterie_engine::Transaction;
-use coterie_engine::loads::Missing;
+use coterie_engine::transaction::loads::Missing;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use coterie_store::{Entry, Kind};
 

@@ -1,7 +1,7 @@
 //! Loads the cold chunks of module values.
 
 use coterie_store::ColdShelf;
-use coterie_store::module::Chunk;
+use coterie_store::value::module::Chunk;
 
 use super::shelves::Loader;
 use crate::CommandResult;

@@ -2,9 +2,9 @@
 
 use coterie_disk::tier::ReadError;
 use coterie_engine::Transaction;
-use coterie_engine::loads::Missing;
+use coterie_engine::transaction::loads::Missing;
 use coterie_protocol::Request;
-use coterie_store::cold::ColdError;
+use coterie_store::value::cold::ColdError;
 
 use super::{miss, unreadable};
 use crate::delay::Delay;

@@ -11,9 +11,9 @@ mod streams;
 
 use coterie_disk::tier::{Loaded, ReadError};
 use coterie_engine::Transaction;
-use coterie_engine::loads::Missing;
+use coterie_engine::transaction::loads::Missing;
 use coterie_protocol::{DatabaseId, Request};
-use coterie_store::cold::ColdError;
+use coterie_store::value::cold::ColdError;
 use smallvec::SmallVec;
 
 use crate::node::Node;

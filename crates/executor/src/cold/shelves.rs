@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use coterie_engine::loads::Missing;
+use coterie_engine::transaction::loads::Missing;
 use coterie_protocol::DatabaseId;
-use coterie_store::cold::{ColdError, Wait};
 use coterie_store::effect::Effect;
+use coterie_store::value::cold::{ColdError, Wait};
 use coterie_store::{Blocks, ColdShelf, Entry, Part, Shelved};
 
 use super::delay::LOAD_BYTES_MAX;

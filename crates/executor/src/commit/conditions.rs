@@ -8,9 +8,9 @@ use coterie_protocol::{OwnedRequest, PartitionId, Request};
 use coterie_replication::{Replication, Routes};
 
 use crate::batch::Batch;
+use crate::clients::outstanding::{HeldReply, IfDiscarded, Led, Outstanding, Read, Subject};
 use crate::forward::batching;
 use crate::node::Node;
-use crate::node::outstanding::{HeldReply, IfDiscarded, Led, Outstanding, Read, Subject};
 use crate::routing::router::Levels;
 use crate::routing::subject_of;
 use crate::session::Session;

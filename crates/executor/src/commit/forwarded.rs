@@ -7,12 +7,12 @@ use coterie_protocol::{Request, frame};
 use coterie_store::Half;
 use tokio::time::Instant;
 
+use crate::clients::outstanding::{Forward, Outstanding};
+use crate::clients::reply_memory::TINY_BYTES;
 use crate::forward::batch_replies::BatchReplies;
 use crate::forward::time_limit::request_bytes;
 use crate::forward::{eventual, linearizable};
 use crate::node::Node;
-use crate::node::outstanding::{Forward, Outstanding};
-use crate::node::reply_memory::TINY_BYTES;
 use crate::reply::{Edit, error, error_line};
 use crate::reply_limit::{self, Budget};
 use crate::session::Origin;

@@ -9,16 +9,16 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_order::NodeSet;
 use coterie_protocol::{Frame, OwnedRequest, Request};
-use coterie_replication::ordered::term_ends::Fate;
+use coterie_replication::linearizable::term_ends::Fate;
 use coterie_replication::{Condition, Replication};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::clients::outstanding::{IfDiscarded, Led, Outstanding};
 use crate::forward::linearizable::{
     ELECTED_WITHIN, LOOK_EVERY, REPLACED_WITHIN, execute_again, renew,
 };
 use crate::forward::time_limit::time_limit;
 use crate::node::Node;
-use crate::node::outstanding::{IfDiscarded, Led, Outstanding};
 use crate::reply::{Edit, Reply, WRITE_UNKNOWN, error};
 use crate::routing::leader::partition_of;
 use crate::session::{Origin, multi};

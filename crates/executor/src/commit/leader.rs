@@ -5,9 +5,9 @@ use std::sync::Arc;
 use coterie_replication::Replication;
 use tokio::time::Instant;
 
+use crate::clients::outstanding::{Led, Outstanding, Read};
 use crate::forward::linearizable::{REPLACED_WITHIN, execute_again};
 use crate::node::Node;
-use crate::node::outstanding::{Led, Outstanding, Read};
 use crate::reply::Edit;
 use crate::session::Origin;
 

@@ -16,13 +16,13 @@ use coterie_disk::wal::Durability;
 use coterie_replication::Replication;
 use tokio::time::{Instant, timeout};
 
+use crate::clients::outstanding::Outstanding;
 use crate::forward::batching;
 use crate::forward::time_limit::time_limit;
 use crate::node::Node;
-use crate::node::outstanding::Outstanding;
-use crate::node::request_latency::Phase;
 use crate::reply::{Edit, Replies, apply};
 use crate::session::{Origin, Session};
+use crate::telemetry::request_latency::Phase;
 use forwarded::{Collected, Collector, Delivery};
 use read_repair::verify;
 

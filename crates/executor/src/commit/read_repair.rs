@@ -7,10 +7,10 @@ use coterie_protocol::OwnedRequest;
 use coterie_replication::{Barrier, ReadKey, Replication};
 use tokio::time::Instant;
 
+use crate::clients::outstanding::Read;
 use crate::execute_one;
 use crate::forward::eventual::{RETRY_AFTER, TRIES_MAX, resend};
 use crate::node::Node;
-use crate::node::outstanding::Read;
 use crate::reply::{Edit, READ_FAILED, error};
 use crate::session::{Origin, Session};
 

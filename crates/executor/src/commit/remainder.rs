@@ -6,10 +6,10 @@ use coterie_base::working_memory::{Consumer, Reservation};
 use tokio::time::{Instant, timeout};
 
 use super::forwarded::{Collected, Collector, Delivery, PART_BYTES};
+use crate::clients::Charge;
 use crate::forward::time_limit::time_limit;
+use crate::messaging::messages::PendingMessages;
 use crate::node::Node;
-use crate::node::clients::Charge;
-use crate::node::messages::PendingMessages;
 use crate::reply::{Edit, apply};
 use crate::session::Origin;
 use crate::working_memory::WAIT_MAX;

@@ -9,8 +9,8 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Partition, View};
 
 use super::conditions::{await_commit, await_own_log};
+use crate::clients::outstanding::Outstanding;
 use crate::node::Node;
-use crate::node::outstanding::Outstanding;
 use crate::routing::router::Levels;
 use crate::session::Origin;
 

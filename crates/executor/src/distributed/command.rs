@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coterie_engine::links::Links;
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request, RespVersion};
-use coterie_store::intents::Changes;
+use coterie_store::linearizable::intents::Changes;
 
 use super::coordinator::{Abort, Attempt};
 use super::is_lcs;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use coterie_base::seams::{self, FastPath, plant};
+use coterie_base::test_hooks::{self, FastPath, plant};
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
 use coterie_replication::Operation;
@@ -80,7 +80,7 @@ impl Attempt {
     fn may_vote_at_once(&self, home: PartitionId, writers: &[PartitionId]) -> bool {
         let node = &self.courier.node;
         !writers.is_empty()
-            && seams::has_fast_path(FastPath::ParallelCommit)
+            && test_hooks::has_fast_path(FastPath::ParallelCommit)
             // A home that decides logs its changes only once, and after the others have prepared to delete what moves there.
             && self.participants[&home].staged_bytes < SMALL_BYTES
             // A client that waits for more replicas may read from any of them next.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_protocol::PartitionId;
-use coterie_store::intents::Owner;
+use coterie_store::linearizable::intents::Owner;
 
 use super::courier::Courier;
 use super::fetched::Fetched;
@@ -77,7 +77,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     pub fn begin(courier: Courier, birth: (u64, u64)) -> Self {
-        let id = coterie_base::seams::random_range(0..u64::MAX);
+        let id = coterie_base::test_hooks::random_range(0..u64::MAX);
         let coordinator = courier
             .node
             .replication()

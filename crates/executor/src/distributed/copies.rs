@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_engine::links::{Links, Needed};
 use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter, Request};
-use coterie_store::intents::Changes;
+use coterie_store::linearizable::intents::Changes;
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};

@@ -4,9 +4,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
-use coterie_store::intents::phase::Answer;
+use coterie_store::linearizable::intents::phase::Answer;
 use serde::de::DeserializeOwned;
 
 use super::message::{LOG, Message};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coterie_engine::{Moment, Scope};
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
-use coterie_store::intents::Changes;
+use coterie_store::linearizable::intents::Changes;
 
 use super::command::Statement;
 use super::message::{Action, Unsent};

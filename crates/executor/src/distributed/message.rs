@@ -8,8 +8,9 @@ use std::time::Duration;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_engine::links::Links;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request, RespVersion};
-use coterie_store::intents::{Changes, Event, Owner};
-use coterie_store::{byte_string, staged_events};
+use coterie_store::byte_string;
+use coterie_store::linearizable::intents::{Changes, Event, Owner};
+use coterie_store::linearizable::staged_events;
 use serde::{Deserialize, Serialize};
 
 use crate::node::distributed::Progress;
@@ -60,7 +61,7 @@ pub(crate) enum Message {
         #[serde(with = "byte_string")]
         reply: Vec<u8>,
     },
-    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](coterie_store::intents::phase::Answer).
+    /// Asks a partition for its vote, and keeps it from giving one later. The reply is an [`Answer`](coterie_store::linearizable::intents::phase::Answer).
     Resolve(u64),
     /// Ends an intent in any phase.
     Finish { id: u64, commits: bool },

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_base::events::EventClasses;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::OwnedRequest;
-use coterie_store::intents::phase::Instruction;
-use coterie_store::intents::{Changes, Intent, Intents, KeySet, Phase};
+use coterie_store::linearizable::intents::phase::Instruction;
+use coterie_store::linearizable::intents::{Changes, Intent, Intents, KeySet, Phase};
 use serde::Serialize;
 
 use super::message::{
@@ -90,7 +90,7 @@ pub(super) fn active<'a>(
 ) -> Result<&'a mut Intent, CommandError> {
     let now_ms = call.transaction.now_ms();
     let intent = intents(call)?.all.get_mut(&handle.id).ok_or(LOST)?;
-    coterie_base::seams::plant!(IgnoresExpiredLock, return Ok(intent));
+    coterie_base::test_hooks::plant!(IgnoresExpiredLock, return Ok(intent));
     match intent.phase {
         Phase::Active { token, valid_until } if token == handle.token && now_ms <= valid_until => {
             Ok(intent)
@@ -182,7 +182,7 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
         events: Vec::new(),
         is_in_doubt: false,
     });
-    let next = coterie_base::seams::random_range(1..u64::MAX);
+    let next = coterie_base::test_hooks::random_range(1..u64::MAX);
     if let Phase::Active { token, valid_until } = &mut intent.phase {
         (*token, *valid_until) = (next, first_expiry.unwrap_or(u64::MAX).min(*valid_until));
     }
@@ -211,7 +211,7 @@ fn must_commit(intent: &Intent) -> bool {
 /// Returns whether a participant votes like one with changes in any case. The followers of a group read several keys together,
 /// and must know of all locks before any is released (F7). On a standby, no transaction has changes that they could miss.
 fn holds_locks_until_prepared(call: &Call<'_, '_>) -> bool {
-    coterie_base::seams::plant!(ReadsPastLaterIntents, return false);
+    coterie_base::test_hooks::plant!(ReadsPastLaterIntents, return false);
     call.transaction.group().is_some() && !call.node.region.is_read_only()
 }
 
@@ -302,7 +302,7 @@ fn await_locks(
 fn release(call: &mut Call<'_, '_>, handle: Handle) -> CommandResult {
     let held = active(call, handle).map(drop);
     intents(call)?.abort_if_active(handle.id);
-    coterie_base::seams::plant!(SkipsReadValidation, {
+    coterie_base::test_hooks::plant!(SkipsReadValidation, {
         call.reply.ok();
         return Ok(());
     });

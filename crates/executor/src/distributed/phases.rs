@@ -1,11 +1,11 @@
 //! Logs the phases of an intent at its partition's leader: its vote, its outcome and its end.
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_store::effect::Effect;
-use coterie_store::intents::phase::{Answer, Instruction, Phase, Transition};
-use coterie_store::intents::{Intent, absence};
+use coterie_store::linearizable::intents::phase::{Answer, Instruction, Phase, Transition};
+use coterie_store::linearizable::intents::{Intent, absence};
 
 use super::message::{ABORTED, Handle, MALFORMED, Unsent};
 use super::participant::{LOST, active, answer, append, intents, is_paused};

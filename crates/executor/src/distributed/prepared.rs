@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::intents::Intent;
+use coterie_store::linearizable::intents::Intent;
 
 use super::recovery::may_have_intents;
 use crate::node::Node;
@@ -27,7 +27,7 @@ pub async fn await_prepared<E>(
     is_read: impl Fn(DatabaseId, &[u8]) -> bool,
     check: impl Fn() -> Result<(), E>,
 ) -> Result<(), E> {
-    coterie_base::seams::plant!(ScansPastIntents, return Ok(()));
+    coterie_base::test_hooks::plant!(ScansPastIntents, return Ok(()));
     let matters = |intent: &Intent| {
         (intent.changes.iter()).any(|(key, all)| all.keys().any(|id| is_read(*id, key)))
     };

@@ -11,8 +11,8 @@ use coterie_cluster::transport::endpoint::encode;
 use coterie_order::Term;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Quorum};
 use coterie_replication::Replication;
-use coterie_store::intents::phase::{Evidence, Phase};
-use coterie_store::intents::{Intents, Owner};
+use coterie_store::linearizable::intents::phase::{Evidence, Phase};
+use coterie_store::linearizable::intents::{Intents, Owner};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::courier::Courier;

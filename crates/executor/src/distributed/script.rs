@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::aside::detach;
-use coterie_base::seams::has_threads;
+use coterie_base::offload::detach;
+use coterie_base::test_hooks::has_threads;
 use coterie_lua::functions::FunctionFlags;
 use coterie_protocol::Request;
 use tokio::sync::{mpsc, oneshot};

@@ -8,15 +8,15 @@ use coterie_engine::Transaction;
 use coterie_engine::links::{Linking, Links, StagedLinks};
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request};
 use coterie_store::effect::Effects;
-use coterie_store::intents::{Changes, Event, KeySet, Staged};
+use coterie_store::linearizable::intents::{Changes, Event, KeySet, Staged};
 use coterie_store::{Entry, Kind};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
 use crate::admission::resources::check_growth;
+use crate::clients::reply_memory::ReplyMemory;
 use crate::cold::ahead::pin_actions;
 use crate::local::handler::prepare_data;
 use crate::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
-use crate::node::reply_memory::ReplyMemory;
 use crate::reply::write_failure;
 use crate::reply_limit::{self, Budget};
 use crate::working_memory::reserve;

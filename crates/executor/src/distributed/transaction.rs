@@ -139,7 +139,7 @@ impl Transaction {
         };
         let birth = (
             node.now_ms(),
-            coterie_base::seams::random_range(0..u64::MAX),
+            coterie_base::test_hooks::random_range(0..u64::MAX),
         );
         let (mut contended, mut failures, mut is_retry) = (None, 0, false);
         let mut is_stepwise = false;

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::internal::batch::{first_request, read_ends};
 use coterie_replication::Operation;
-use coterie_replication::ordered::Partitions;
+use coterie_replication::peers::lacking::Partitions;
 use tokio::time::Instant;
 
 use super::linearizable::{await_answer, renew, retry_unless_final, unanswered};
 use super::{batching, scripts};
+use crate::clients::forward_batch::{Batched, ForwardBatch};
 use crate::distributed::needs_other_partitions;
 use crate::node::Node;
-use crate::node::forward_batch::{Batched, ForwardBatch};
 use crate::reply::{Reply, Status, error};
 use crate::routing::router::MOVING;
 use crate::session::Origin;

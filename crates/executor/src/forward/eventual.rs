@@ -9,8 +9,8 @@ use coterie_replication::routes::is_available;
 use tokio::time::Instant;
 
 use super::time_limit::is_overdue;
+use crate::clients::outstanding::Forward;
 use crate::node::Node;
-use crate::node::outstanding::Forward;
 use crate::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::session::{Origin, Session};
 use crate::{distributed, execute_one};

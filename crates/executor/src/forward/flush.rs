@@ -11,9 +11,9 @@ use coterie_store::effect::Effect;
 
 use super::scatter::{combine, doubt, everywhere, scanned};
 use crate::admission::seal::SEALED;
+use crate::clients::outstanding::Outstanding;
 use crate::commit::conditions::await_commit;
 use crate::node::Node;
-use crate::node::outstanding::Outstanding;
 use crate::reply::{OK, Status, WRITE_UNKNOWN, cleared_only, error};
 use crate::routing::router::{MOVING, Router, may_execute};
 use crate::session::{Origin, Session};

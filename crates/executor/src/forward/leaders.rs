@@ -8,7 +8,7 @@ use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
 use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError};
 use coterie_protocol::{NodeId, OwnedRequest, PartitionId};
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use coterie_replication::{Peer, Replication, wire};
 use futures_util::future::join_all;
 
@@ -146,6 +146,6 @@ pub fn by_leader(node: &Node, partitions: &[PartitionId]) -> BTreeMap<Host, Vec<
 fn relay_to(replication: &Replication, to: &Peer) -> Option<Arc<Peer>> {
     let mut live = to.is_out_of_reach().then(|| replication.peers.all())?[1..].to_vec();
     live.retain(|it| it.id != to.id && it.is_live());
-    let chosen = coterie_base::seams::random_range(0..live.len().max(1));
+    let chosen = coterie_base::test_hooks::random_range(0..live.len().max(1));
     live.get(chosen).cloned()
 }

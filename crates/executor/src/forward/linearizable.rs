@@ -7,15 +7,15 @@ use bytes::Bytes;
 use coterie_cluster::transport::CallError;
 use coterie_order::Term;
 use coterie_protocol::OwnedRequest;
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use coterie_replication::{Operation, Peer};
 use coterie_store::Half;
 use tokio::time::Instant;
 
 use super::time_limit::{is_overdue, time_limit};
+use crate::clients::outstanding::Forward;
 use crate::delay::Delay;
 use crate::node::Node;
-use crate::node::outstanding::Forward;
 use crate::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::routing::leader::{may_succeed, partition_of, reaches_majorities};
 use crate::session::{Origin, Session};

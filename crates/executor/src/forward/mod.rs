@@ -25,8 +25,8 @@ use coterie_store::Half;
 use tokio::time::Instant;
 
 use crate::admission::permissions;
+use crate::clients::outstanding::Forward;
 use crate::node::Node;
-use crate::node::outstanding::Forward;
 use crate::routing::subject_of;
 use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Handler};

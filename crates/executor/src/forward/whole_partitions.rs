@@ -5,7 +5,7 @@ use std::sync::Arc;
 use coterie_base::clock::now_ns;
 use coterie_cluster::topology::Policy;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use coterie_replication::routes::{Route, Routes};
 use coterie_replication::{Peer, Replication};
 use coterie_store::Half;

@@ -7,12 +7,12 @@ use super::Data;
 use super::transaction::Opening;
 use crate::admission::resources::record_bytes;
 use crate::admission::seal;
+use crate::clients::reply_memory::ReplyMemory;
 use crate::node::Node;
-use crate::node::reply_memory::ReplyMemory;
-use crate::node::statistics::Tally;
 use crate::offload::Haste;
 use crate::session::Origin;
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
+use crate::telemetry::statistics::Tally;
 use crate::{Call, CommandError, Control, Deferred, cold, reply_limit};
 
 /// Size of a reply that is allowed for each argument of its request, whatever the limit.

@@ -146,7 +146,7 @@ impl Once {
 
     /// Records with the changes of a transaction that the request has made them, and its reply unless that is empty.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
-        coterie_base::seams::plant!(ForgetsOperation, return);
+        coterie_base::test_hooks::plant!(ForgetsOperation, return);
         if self.is_recorded(transaction) {
             let delta = transaction.encode_reply(&self.key, reply);
             let recorded = (self.operation.id.number, delta.as_deref().unwrap_or(reply));

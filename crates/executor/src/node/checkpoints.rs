@@ -44,7 +44,7 @@ pub fn start_checkpoint(
 ) -> Result<oneshot::Receiver<Result<(), CheckpointError>>, CheckpointError> {
     let claim = node.engine.checkpoints().claim()?;
     node.checkpoint_scheduled.store(false, Relaxed);
-    super::last_backup::retain_log(node);
+    crate::metadata::last_backup::retain_log(node);
     let (done, result) = oneshot::channel();
     let for_thread = node.clone();
     std::thread::Builder::new()

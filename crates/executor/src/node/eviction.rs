@@ -10,7 +10,7 @@ use coterie_engine::tiering::TierSettings;
 use coterie_engine::{EvictionPolicy, EvictionSettings, Moment, OutOfMemory};
 
 use super::Node;
-use super::memory::has_statistics;
+use crate::telemetry::memory::has_statistics;
 
 const UNLIMITED: u64 = u64::MAX;
 /// Keys that are colder than another leader's victims go until one part in this many of the limit is free.
@@ -35,7 +35,7 @@ impl Deadline {
 }
 
 /// The figures that turn `maxmemory` into the limit of the data.
-pub(super) struct Limits {
+pub(crate) struct Limits {
     /// The reserve and the share of the indexes; updated while `maxmemory` is set.
     overhead_bytes: AtomicU64,
     /// Memory beyond `maxmemory` that a restore may use, and the time until which it may.
@@ -51,7 +51,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Limits {
             overhead_bytes: 0.into(),
             headroom_bytes: 0.into(),

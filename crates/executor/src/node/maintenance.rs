@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use coterie_base::lasting::vital_thread;
-use coterie_store::module::Turn;
+use coterie_base::supervision::vital_thread;
+use coterie_store::partition::maintenance::Turn;
 
 use crate::node::Node;
 

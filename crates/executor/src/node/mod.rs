@@ -1,61 +1,14 @@
 //! A running node: the state that all its connections share.
 
-pub mod agreed;
-pub mod agreed_value;
-pub mod backup_bookmarks;
-pub mod blocked;
 pub mod checkpoints;
-mod client_totals;
-pub mod clients;
-mod cluster_libraries;
-pub mod cluster_view;
-pub mod configured;
 mod dialect;
 pub mod distributed;
-pub mod endpoints;
-pub mod error_codes;
 mod eviction;
 pub mod extensions;
-pub mod feed;
-pub mod following;
-pub(crate) mod forward_batch;
-pub mod fullness;
-pub mod indexes;
-pub mod key_count;
-pub mod last_backup;
-pub mod latency;
-pub mod leads;
-pub mod load;
 pub mod maintenance;
-pub mod memory;
-pub mod messages;
-pub mod metadata_history;
-pub mod metadata_lease;
-pub mod monitor;
-mod notify;
-pub mod origin;
-pub mod outstanding;
-pub mod pause;
-pub mod ports;
-pub mod pubsub;
-pub mod rates;
-pub mod region;
-pub mod region_link;
-pub mod reply_memory;
-pub mod request_latency;
-pub mod resources;
-pub mod restore;
-pub mod route_checks;
 mod settings;
 mod shutdowns;
-pub mod slow_clients;
-pub mod slowlog;
-pub mod statistics;
-mod subkeys;
 pub mod tiering;
-pub mod tracking;
-pub(crate) mod turns;
-pub mod version;
 mod working_memory;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -68,7 +21,7 @@ use coterie_base::lock::Mutex;
 use coterie_config::acl::{Acl, KnownCommands};
 use coterie_config::tls::Certificates;
 use coterie_config::{Config, Durability};
-pub use coterie_engine::long_commands;
+pub use coterie_engine::transaction::long_commands;
 use coterie_engine::{Engine, EvictionPolicy, Moment};
 use coterie_lua::functions::Functions;
 use coterie_lua::scripts::Scripts;
@@ -78,18 +31,18 @@ use coterie_store::access::LfuSettings;
 use coterie_store::{AccessClock, Partition, View};
 use tokio::sync::watch;
 
-use blocked::BlockedClients;
-use clients::Registry;
-use cluster_view::Cluster;
-use latency::LatencyMonitor;
-use monitor::Monitors;
-use pause::Pause;
-use pubsub::{PubSub, Remote};
-pub use resources::usable_memory;
+use crate::clients::Registry;
+use crate::clients::blocked::BlockedClients;
+use crate::clients::pause::Pause;
+use crate::cluster::Cluster;
+use crate::messaging::monitor::Monitors;
+use crate::messaging::pubsub::{PubSub, Remote};
+use crate::messaging::tracking::Tracking;
+use crate::telemetry::latency::LatencyMonitor;
+pub use crate::telemetry::resources::usable_memory;
+use crate::telemetry::slowlog::SlowLog;
+use crate::telemetry::statistics::Statistics;
 pub use shutdowns::Shutdowns;
-use slowlog::SlowLog;
-use statistics::Statistics;
-use tracking::Tracking;
 
 /// Whether the node runs or is about to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,21 +81,21 @@ pub struct Node {
     /// Users and their permissions.
     pub acl: Acl,
     /// The users, libraries and settings of the cluster, as far as they are in force here.
-    pub agreed: agreed::Agreed,
+    pub agreed: crate::metadata::agreed::Agreed,
     /// `REPLICAOF`.
-    pub following: following::Following,
+    pub following: crate::feeds::inbound::Following,
     /// The link that carries changes between regions.
-    pub region_link: region_link::RegionLink,
+    pub region_link: crate::feeds::region_link::RegionLink,
     /// The role of its cluster as a primary or a standby.
-    pub region: region::Regional,
+    pub region: crate::feeds::region::Regional,
     /// Certificates for TLS; set at the start if the settings use it.
     pub certificates: OnceLock<Arc<Certificates>>,
     /// The ports at which other nodes serve clients.
-    pub peer_ports: ArcSwap<ports::PeerPorts>,
+    pub peer_ports: ArcSwap<crate::cluster::ports::PeerPorts>,
     /// Connections.
     pub clients: Registry,
     /// Replicas that are Redis servers.
-    pub feeds: feed::Feeds,
+    pub feeds: crate::feeds::outbound::Feeds,
     /// The state that features keep for themselves.
     pub extensions: extensions::Extensions,
     /// `MONITOR`.
@@ -156,13 +109,13 @@ pub struct Node {
     /// `FUNCTION`.
     pub functions: Functions,
     /// `FT.CREATE`.
-    pub indexes: indexes::Indexes,
+    pub indexes: crate::metadata::indexes::Indexes,
     /// Subscriptions of this node's clients.
     pub pubsub: PubSub,
     /// Subscriptions of other nodes' clients.
     pub remote: Remote,
     /// Messages that wait for commits.
-    pub messages: messages::Messages,
+    pub messages: crate::messaging::messages::Messages,
     /// Keys that clients may have cached.
     pub tracking: Tracking,
     /// `SLOWLOG`.
@@ -172,9 +125,9 @@ pub struct Node {
     /// `COMMANDLOG` of large replies.
     pub large_replies: SlowLog,
     /// `HOTKEYS`.
-    pub hot_keys: load::HotKeys,
+    pub hot_keys: crate::telemetry::load::HotKeys,
     /// `CLUSTER SLOT-STATS`.
-    pub slot_loads: load::SlotLoads,
+    pub slot_loads: crate::telemetry::load::SlotLoads,
     /// `LATENCY`.
     pub latency: LatencyMonitor,
     pub audit: Arc<AuditLog>,
@@ -193,7 +146,7 @@ pub struct Node {
     /// Time of that use, Unix milliseconds.
     pub peak_ms: AtomicU64,
     /// The latest sample of disk space and memory limit.
-    pub resources: Mutex<resources::Resources>,
+    pub resources: Mutex<crate::telemetry::resources::Resources>,
     /// Lowest memory use besides the data seen so far, in bytes: what an idle server needs.
     pub idle_bytes: AtomicUsize,
     /// Whether expired keys are removed before a client asks for them (`DEBUG SET-ACTIVE-EXPIRE`).
@@ -208,7 +161,7 @@ pub struct Node {
     /// Set if the program around this node can start it again.
     restart_check: OnceLock<NodeCheck>,
     /// The contents of the files when the node last read or wrote them; `None` until it has started.
-    pub configured: Mutex<Option<configured::Configured>>,
+    pub configured: Mutex<Option<crate::metadata::configured::Configured>>,
     /// Whether the last request to stop was one to start again.
     wants_restart: AtomicBool,
     failure: OnceLock<String>,
@@ -259,31 +212,31 @@ impl Node {
                 &config.rename_command,
                 config.requirepass.expose().as_bytes(),
             ),
-            agreed: agreed::Agreed::default(),
-            following: following::Following::default(),
-            region_link: region_link::RegionLink::new(clock.clone()),
-            region: region::Regional::new(config.region_max_lag_ms.into()),
+            agreed: crate::metadata::agreed::Agreed::default(),
+            following: crate::feeds::inbound::Following::default(),
+            region_link: crate::feeds::region_link::RegionLink::new(clock.clone()),
+            region: crate::feeds::region::Regional::new(config.region_max_lag_ms.into()),
             config: ArcSwap::from_pointee(config),
             statistics: Statistics::new(commands.own_count()),
             certificates: OnceLock::new(),
             peer_ports: ArcSwap::default(),
             clients: Registry::default(),
-            feeds: feed::Feeds::default(),
+            feeds: crate::feeds::outbound::Feeds::default(),
             extensions: Default::default(),
             monitors: Monitors::default(),
             pause: Pause::default(),
             scripts: Arc::default(),
             functions: Functions::default(),
-            indexes: indexes::Indexes::default(),
+            indexes: crate::metadata::indexes::Indexes::default(),
             pubsub: PubSub::default(),
             remote: Remote::default(),
-            messages: messages::Messages::default(),
+            messages: crate::messaging::messages::Messages::default(),
             tracking: Tracking::default(),
             slow_log: SlowLog::default(),
             large_requests: SlowLog::default(),
             large_replies: SlowLog::default(),
-            hot_keys: load::HotKeys::default(),
-            slot_loads: load::SlotLoads::default(),
+            hot_keys: crate::telemetry::load::HotKeys::default(),
+            slot_loads: crate::telemetry::load::SlotLoads::default(),
             latency: LatencyMonitor::default(),
             audit: Arc::new(AuditLog::new(clock.clone())),
             ticks: quanta::Clock::new(),
@@ -310,7 +263,7 @@ impl Node {
             is_restoring: AtomicBool::new(false),
             clock,
         });
-        notify::attach(&node);
+        crate::messaging::notify::attach(&node);
         node.resize_working_memory();
         node
     }

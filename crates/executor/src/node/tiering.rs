@@ -4,12 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::lasting::vital_thread;
+use coterie_base::supervision::vital_thread;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::tiering::{Scrub, Spilled, ThreadWaker, Tiering, remembered};
 
 use crate::node::Node;
-use crate::node::memory::{self, ProcessMemory};
+use crate::telemetry::memory::{self, ProcessMemory};
 
 /// Interval at which memory is measured.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(100);

@@ -47,7 +47,7 @@ impl Node {
         self.scripts.allocated_bytes() + self.tracking.allocated_bytes()
     }
 
-    pub(super) fn tracking_bytes_max(&self) -> usize {
+    pub(crate) fn tracking_bytes_max(&self) -> usize {
         self.engine.working_memory().limit() / TRACKING_DIVISOR
     }
 }

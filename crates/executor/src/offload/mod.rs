@@ -8,8 +8,8 @@ pub mod narrowing;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_base::aside::try_aside;
-use coterie_base::seams::has_threads;
+use coterie_base::offload::try_aside;
+use coterie_base::test_hooks::has_threads;
 use coterie_base::working_memory::Overdraft;
 use coterie_protocol::{OwnedRequest, Request};
 use coterie_store::Weighed;

@@ -1,6 +1,6 @@
 //! The loop that executes the requests of all front ends, in their order, until one has to wait.
 
-mod neighbours;
+mod write_group;
 
 use std::ops::ControlFlow::{self, Break};
 
@@ -16,7 +16,7 @@ use crate::routing::reroute;
 use crate::routing::router::Levels;
 use crate::session::Session;
 use crate::table::Command;
-use neighbours::{Keyed, may_share};
+use write_group::{Keyed, may_share};
 
 /// Requests whose data was prefetched together.
 pub type Requests<'r> = SmallVec<(Request<'r>, Prepared), PREFETCH_KEYS>;

@@ -8,7 +8,8 @@ use coterie_config::Config;
 use coterie_engine::Transaction;
 use coterie_order::Term;
 use coterie_protocol::{PartitionId, Request};
-use coterie_replication::ordered::{Asked, Leader, ReadIndex, Ticket};
+use coterie_replication::commit::waiters::Ticket;
+use coterie_replication::linearizable::{Asked, Leader, ReadIndex};
 use coterie_replication::{Replication, Routes};
 use coterie_store::{Half, Partition};
 
@@ -54,7 +55,7 @@ impl FollowerReads {
 
     /// Notes a request that may take effect on another node. Later reads need a read index from after it (F5).
     pub(super) fn interrupt(&mut self) {
-        coterie_base::seams::plant!(OvertakesOwnWrite, return);
+        coterie_base::test_hooks::plant!(OvertakesOwnWrite, return);
         if let FollowerReads::Asked(_) | FollowerReads::Queried(_) = self {
             self.renew();
         }
@@ -124,7 +125,7 @@ pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, config: &Co
 /// Returns whether an earlier request of a client may not have taken effect yet (F5).
 #[inline]
 fn follows_open_request(session: &Session) -> bool {
-    coterie_base::seams::plant!(OvertakesOwnWrite, return false);
+    coterie_base::test_hooks::plant!(OvertakesOwnWrite, return false);
     session.outstanding.orders_commands() || !session.outstanding.changed.is_empty()
 }
 
@@ -189,7 +190,7 @@ pub(super) fn route(
 /// Returns whether a read has no key after its first. Outside a group, only the leader reads several together (F7).
 #[inline]
 fn has_no_more_keys(mut others: impl Iterator<Item = PartitionId>) -> bool {
-    coterie_base::seams::plant!(ReadsPastLaterIntents, return true);
+    coterie_base::test_hooks::plant!(ReadsPastLaterIntents, return true);
     others.next().is_none()
 }
 
@@ -203,7 +204,7 @@ pub(crate) fn has_index(batch: &Batch, ticket: Ticket, partition: PartitionId) -
 /// Returns the time at which a read sees its keys, in Unix milliseconds (F3).
 #[inline]
 pub(crate) fn time_of(freshness: Freshness, batch: &Batch) -> u64 {
-    coterie_base::seams::plant!(ReadsByOwnClock, return batch.moment.now_ms);
+    coterie_base::test_hooks::plant!(ReadsByOwnClock, return batch.moment.now_ms);
     match (freshness, &batch.read_index) {
         (Freshness::Linearizable, Some(index)) => index.time_ms,
         _ => batch.moment.now_ms,
@@ -232,7 +233,7 @@ pub(crate) fn may_read<'k>(
 /// Returns whether the locked partitions have all committed changes, and no others (F2, F4).
 #[inline]
 fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transaction<'_>) -> bool {
-    coterie_base::seams::plant!(ReadsPastIntents, return true);
+    coterie_base::test_hooks::plant!(ReadsPastIntents, return true);
     let is_complete = replication.is_group_complete();
     !transaction.is_replicated()
         && (transaction.partitions())
@@ -254,7 +255,7 @@ fn any_is_due<'k>(
     transaction: &Transaction<'_>,
     mut keys: impl Iterator<Item = &'k [u8]>,
 ) -> bool {
-    coterie_base::seams::plant!(ReadsByOwnClock, return false);
+    coterie_base::test_hooks::plant!(ReadsByOwnClock, return false);
     let moment = transaction.moment();
     let by_ms = index.horizon_ms.max(moment.now_ms);
     keys.any(|key| transaction.is_due(moment.database, key, by_ms))

@@ -4,7 +4,7 @@ use coterie_cluster::topology;
 use coterie_order::NodeSet;
 use coterie_protocol::{OwnedRequest, PartitionId, Request};
 use coterie_replication::Replication;
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use coterie_replication::routes::{self, Route, WriteQuorums};
 
 use super::follower::{Freshness, accepts_stale, is_plain_read};

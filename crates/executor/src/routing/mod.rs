@@ -19,10 +19,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::attempt::{Context, Found};
 use crate::batch::Batch;
+use crate::clients::outstanding::{Order, Step, Subject};
 use crate::delay::{Delay, LEADER_WAITS_MAX};
 use crate::forward::batching;
 use crate::node::Node;
-use crate::node::outstanding::{Order, Step, Subject};
 use crate::reply::{self, Status};
 use crate::session::{Session, multi};
 use crate::spec::{Categories, CommandSpec, Flags, Handler};

@@ -14,9 +14,9 @@ use coterie_store::{Half, Store};
 
 use super::follower::Freshness;
 use crate::batch::Batch;
+use crate::cluster::endpoints::Endpoints;
 use crate::local::idempotency::allow_unrecorded;
 use crate::node::Node;
-use crate::node::endpoints::Endpoints;
 use crate::session::multi::Queue;
 use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Flags, Handler, Parts};

@@ -6,7 +6,7 @@
 use coterie_protocol::{PartitionId, Request};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::node::outstanding::Outstanding;
+use crate::clients::outstanding::Outstanding;
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
 
 fn identity(spec: &CommandSpec, request: Request<'_>) -> Option<u64> {

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_order::Committed;
 use coterie_protocol::PartitionId;
 use coterie_replication::Replication;
-use coterie_replication::ordered::{Asked, Leader, ReadIndex, Ticket};
+use coterie_replication::commit::waiters::Ticket;
+use coterie_replication::linearizable::{Asked, Leader, ReadIndex};
 
 use super::follower::{self, FollowerReads};
 use crate::node::Node;

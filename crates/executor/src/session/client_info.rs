@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use coterie_protocol::{Request, RespVersion};
 
 use super::Session;
-use crate::node::clients::{Client, ClientDetails};
-use crate::node::tracking::Mode;
+use crate::clients::{Client, ClientDetails};
+use crate::messaging::tracking::Mode;
 
 /// Size of the fixed reply buffer of Redis, in bytes. `omem` only counts replies that do not fit in there.
 const REPLY_CHUNK_BYTES: usize = 16 * 1024;

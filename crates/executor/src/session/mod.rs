@@ -14,11 +14,11 @@ use coterie_disk::wal::LogOffset;
 use coterie_protocol::{DatabaseId, PartitionId, Request, RespVersion};
 use coterie_replication::Operation;
 
-use crate::node::clients::Client;
-use crate::node::monitor::Monitor;
-use crate::node::outstanding::Outstanding;
-use crate::node::pubsub::{Subscriptions, Topic};
-use crate::node::tracking::Tracked;
+use crate::clients::Client;
+use crate::clients::outstanding::Outstanding;
+use crate::messaging::monitor::Monitor;
+use crate::messaging::pubsub::{Subscriptions, Topic};
+use crate::messaging::tracking::Tracked;
 use crate::offload::Haste;
 use crate::routing::follower::FollowerReads;
 use crate::spec::{CommandSpec, Flags};
@@ -26,7 +26,7 @@ use backup::Reading;
 use multi::{Queue, Watched};
 use replica::Handshake;
 
-pub use crate::node::origin::{Consistency, Origin};
+pub use crate::clients::origin::{Consistency, Origin};
 
 /// Whether replies are sent (`CLIENT REPLY`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -10,10 +10,10 @@ use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Reque
 use super::{Origin, ReplyMode, Session};
 use crate::admission::permissions::is_allowed;
 use crate::batch::Batch;
+use crate::clients::reply_memory::SPARE_BYTES;
 use crate::forward::batching;
 use crate::forward::time_limit::request_bytes;
 use crate::node::Node;
-use crate::node::reply_memory::SPARE_BYTES;
 use crate::routing::router::check_queued;
 use crate::spec::{CommandSpec, Databases, Flags, Handler};
 use crate::table::{self, Command};

@@ -9,8 +9,8 @@ use coterie_rdb::export::Format;
 use coterie_rdb::tap::AmbiguousStreams;
 use tokio::sync::mpsc;
 
-use crate::node::feed::Replica;
-use crate::node::region_link::HeardBarrier;
+use crate::feeds::outbound::Replica;
+use crate::feeds::region_link::HeardBarrier;
 
 /// State of a connection that is a replica, or is about to become one.
 #[derive(Default)]

@@ -4,13 +4,13 @@ use coterie_config::Config;
 use coterie_protocol::{Request, Slot};
 
 use super::redaction::redacted;
+use crate::clients::Client;
+use crate::clients::origin::Origin;
 use crate::node::Node;
-use crate::node::clients::Client;
-use crate::node::load::Load;
-use crate::node::origin::Origin;
-use crate::node::slowlog::{SlowLog, shorten};
 use crate::spec::{CommandSpec, Flags};
 use crate::table;
+use crate::telemetry::load::Load;
+use crate::telemetry::slowlog::{SlowLog, shorten};
 
 /// Upper bound of the bytes that RESP puts around an argument, or before all of them.
 const FRAMING_BYTES_MAX: usize = 16;

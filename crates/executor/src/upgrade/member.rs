@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lock::{Mutex, place};
+use coterie_base::offload::aside;
 use coterie_base::version::DATA_FORMAT;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_protocol::NodeId;
@@ -14,9 +14,9 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::rule::{Obstacle, Progress};
+use crate::cluster::own_id;
+use crate::metadata::agreed_value::remove_file;
 use crate::node::Node;
-use crate::node::agreed_value::remove_file;
-use crate::node::cluster_view::own_id;
 
 /// The file with which a new cluster begins with the oldest version that this one can write for.
 pub(super) const HOLD_FILE: &str = "HOLD-UPGRADE";

@@ -16,9 +16,9 @@ use coterie_base::version::DATA_FORMAT;
 use coterie_cluster::topology::version::Finalized;
 use tokio::time::{Instant, sleep};
 
+use crate::feeds::region::Role;
+use crate::metadata::version::VERSION;
 use crate::node::Node;
-use crate::node::region::Role;
-use crate::node::version::VERSION;
 use crate::{CommandError, CommandResult, consensus};
 pub use member::register;
 use member::{HOLD_FILE, Step, others, take_everywhere};

@@ -64,7 +64,7 @@ pub(super) struct SourceHandle {
 
 impl SourceHandle {
     pub fn new(node: Arc<Node>, host: Host) -> Arc<SourceHandle> {
-        let id = coterie_base::seams::random_range(0..u64::MAX);
+        let id = coterie_base::test_hooks::random_range(0..u64::MAX);
         Arc::new(SourceHandle { node, host, id })
     }
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use coterie_disk::wal::{LogOffset, Record, TailReader};
 use coterie_engine::changes::ends_history;
-use coterie_engine::history::history_start;
+use coterie_engine::linearizable::history::history_start;
 use coterie_engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
 use coterie_protocol::{DatabaseId, PartitionId, Stamp, Version};
-use coterie_store::cold::PinnedQueue;
 use coterie_store::effect::{Effect, Stamped, encode_database, encode_expiry, is_expiry};
+use coterie_store::partition::pinned::PinnedQueue;
 use coterie_store::{Entry, Half, Kind, PartitionGuard};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_base::lock::Mutex;
-use coterie_base::seams::watch;
+use coterie_base::test_hooks::watch;
 use coterie_executor::node::Node;
 use coterie_order::Position;
 use coterie_protocol::{PartitionId, Version};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_executor::node::Node;
-use coterie_replication::consumers::CaughtUp;
+use coterie_replication::linearizable::consumers::CaughtUp;
 
 use super::fetcher::{Fetcher, Update};
 use super::shared::{HEARTBEAT, Member};

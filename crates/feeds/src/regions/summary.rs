@@ -1,8 +1,8 @@
 //! The state of the link to the other region as operators see it, on either side.
 
+use coterie_executor::feeds::region::{Region, Role};
+use coterie_executor::feeds::region_link::LinkStatus;
 use coterie_executor::node::Node;
-use coterie_executor::node::region::{Region, Role};
-use coterie_executor::node::region_link::LinkStatus;
 
 /// Time without an answer from the standby after which a primary takes the link for down.
 const SILENT_MS: u64 = 5000;

@@ -6,7 +6,7 @@ mod tags;
 use std::future::ready;
 use std::sync::Arc;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_executor::interruption::refusal;
 use coterie_executor::node::Node;
 use coterie_executor::routing::whole_replica::WholeReplica;

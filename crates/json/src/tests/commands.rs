@@ -1,6 +1,6 @@
 //! The limits of the commands, and their changes. The server's tests compare their replies with those of Redis.
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use coterie_protocol::RespVersion;
 use coterie_types::{DataType, Event, Value};
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
 //! Edits, against a model.
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use coterie_types::{Change, DataType, Value};
 use proptest::prelude::*;
 

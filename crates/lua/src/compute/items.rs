@@ -4,7 +4,7 @@ use coterie_protocol::text::parse_u64;
 use mlua::{Lua, MultiValue, Table};
 
 use super::tape::Tape;
-use crate::door::{CLOSED, Door, MALFORMED, first_line};
+use crate::binding::{CLOSED, Door, MALFORMED, first_line};
 use crate::error::Raised;
 use crate::request;
 use crate::watch::Watch;

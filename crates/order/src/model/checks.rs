@@ -3,7 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::hash::BuildHasher;
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use hashbrown::DefaultHashBuilder;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

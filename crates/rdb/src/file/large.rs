@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use coterie_store::module::Partial;
+use coterie_store::value::module::Partial;
 
 use super::{FileError, Key};
 use crate::module::{decode_as, type_of};

@@ -1,6 +1,6 @@
 //! An index that was saved while it changed gives the same answers after it is loaded and confirmed.
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use proptest::prelude::*;
 use proptest::sample::Index as Position;
 

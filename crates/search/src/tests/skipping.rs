@@ -1,6 +1,6 @@
 //! A query that skips documents returns the total and the first matches of one that ranks them all.
 
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coterie_base::compaction::Aggregator;
-use coterie_base::seams::unit_tests::quick_or_full;
+use coterie_base::test_hooks::unit_tests::quick_or_full;
 use coterie_types::command::Write;
 use coterie_types::testing::Database;
 use coterie_types::{Change, DataType, RdbPlace};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_executor::{CommandError, working_memory};
 use flate2::bufread::MultiGzDecoder;

@@ -399,7 +399,7 @@ impl Drop for Execution<'_> {
 mod tests {
     use coterie_commands::known_commands;
     use coterie_config::Config;
-    use coterie_executor::node::ports::PortKind;
+    use coterie_executor::cluster::ports::PortKind;
     use tokio_util::sync::CancellationToken;
     use tokio_util::task::TaskTracker;
 

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use coterie_config::acl::Account;
+use coterie_executor::clients::Client;
+use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::ports::PortKind;
 use coterie_executor::spec::{Categories, CommandSpec};
 use coterie_executor::{Flags, table};
 use coterie_protocol::{OwnedRequest, Request};

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use coterie_executor::node::clients::Client;
+use coterie_executor::clients::Client;
 use coterie_executor::session::Session;
 use coterie_protocol::OwnedRequest;
 use futures_util::{Stream, stream};

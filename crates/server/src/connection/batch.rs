@@ -10,10 +10,10 @@ use coterie_executor::cold::ahead;
 use coterie_executor::delay::Delay;
 use coterie_executor::forward::batching;
 use coterie_executor::node::long_commands::Needs;
-use coterie_executor::node::request_latency::Phase;
 use coterie_executor::pipeline::{FrontEnd, Next, Requests};
 use coterie_executor::prefetch::Prepared;
 use coterie_executor::session::{ReplyMode, Session};
+use coterie_executor::telemetry::request_latency::Phase;
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Request, Scanner};
 
 use super::{Connection, FLUSH_BYTES, Stream};

@@ -1,4 +1,4 @@
-//! Leaves a connection's replies and its next read to the [rounds](crate::rounds) of its thread.
+//! Leaves a connection's replies and its next read to the [rounds](crate::batched_io) of its thread.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -6,7 +6,7 @@ use std::task::Poll;
 use coterie_executor::turns::is_alone;
 
 use super::{Connection, End, Stream};
-use crate::rounds::{Reader, Wait};
+use crate::batched_io::{Reader, Wait};
 
 /// Longer replies gain nothing from a shared system call.
 const SENT_BYTES_MAX: usize = 16 * 1024;

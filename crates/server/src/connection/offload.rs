@@ -10,11 +10,11 @@ use coterie_executor::batch::Batch;
 use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
 use coterie_executor::node::long_commands::Needs;
-use coterie_executor::node::request_latency::Phase;
 use coterie_executor::offload::run_aside;
 use coterie_executor::retry::{Retry, Thread, retry};
 use coterie_executor::session::Session;
 use coterie_executor::statistics::Pending;
+use coterie_executor::telemetry::request_latency::Phase;
 use coterie_protocol::{Limits, Scanner};
 
 use super::{Connection, End, Stream};

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use coterie_executor::commit::Remainder;
-use coterie_executor::node::request_latency::Phase;
+use coterie_executor::telemetry::request_latency::Phase;
 use tokio::time::timeout;
 
 use super::{Connection, End, Stream};

@@ -6,8 +6,8 @@
 
 use coterie_executor::attempt::Outcome;
 use coterie_executor::batch::Batch;
-use coterie_executor::node::pubsub::pushed_by_thread;
-use coterie_executor::node::tracking::{Invalidation, KeySet};
+use coterie_executor::messaging::pubsub::pushed_by_thread;
+use coterie_executor::messaging::tracking::{Invalidation, KeySet};
 use coterie_executor::session::{Session, multi};
 use coterie_executor::spec::{CommandSpec, Flags};
 use coterie_executor::table;

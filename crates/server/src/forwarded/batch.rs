@@ -29,7 +29,7 @@ use coterie_executor::turns::Wakeup;
 use coterie_order::Term;
 use coterie_protocol::internal::batch::Call;
 use coterie_protocol::{PartitionId, Request};
-use coterie_replication::ordered::Partitions;
+use coterie_replication::peers::lacking::Partitions;
 use coterie_replication::{InBatch, Operation};
 use coterie_store::PREFETCH_KEYS;
 use tokio::time::Instant;
@@ -310,7 +310,7 @@ impl FrontEnd for Cursor {
             session.outstanding.withhold_from(start);
         }
         self.ends.push(out.len());
-        coterie_base::seams::plant!(IgnoresPredecessor, return);
+        coterie_base::test_hooks::plant!(IgnoresPredecessor, return);
         let item = &self.call.items[index];
         if item.writes && index + 1 < self.terms.len() && !is_recorded {
             self.interrupted

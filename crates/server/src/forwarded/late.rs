@@ -8,7 +8,7 @@ use coterie_cluster::transport::{Inbound, Service};
 use coterie_executor::forward::time_limit::time_limit;
 use coterie_executor::node::Node;
 use coterie_replication::Peer;
-use coterie_replication::grace::LATE_TOLD_EVERY;
+use coterie_replication::peers::grace::LATE_TOLD_EVERY;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 

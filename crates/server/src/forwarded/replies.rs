@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use coterie_base::strand;
 use coterie_cluster::transport::{CallId, Inbound};
+use coterie_executor::clients::outstanding::Outstanding;
 use coterie_executor::commit;
 use coterie_executor::commit::leader::is_committed;
 use coterie_executor::node::Node;
-use coterie_executor::node::outstanding::Outstanding;
 use coterie_executor::session::Origin;
 use coterie_protocol::internal::batch::put_ends;
-use coterie_replication::ordered::early_replies::EarlyReplies;
+use coterie_replication::linearizable::early_replies::EarlyReplies;
 use coterie_replication::{Barrier, Peer, Replication};
 use tokio::sync::oneshot;
 use tokio::time::Instant;

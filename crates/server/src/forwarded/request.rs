@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
-use coterie_base::seams::has_threads;
+use coterie_base::offload::aside;
+use coterie_base::test_hooks::has_threads;
 use coterie_base::working_memory::Consumer;
 use coterie_cluster::transport::{CallId, Inbound, sending_time};
 use coterie_executor::attempt::{Outcome, attempt};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::lasting::lasting;
 use coterie_base::strand::{Affinity, Strand};
+use coterie_base::supervision::lasting;
 use coterie_cluster::transport::Activity;
 use coterie_executor::node::Node;
 use tokio::runtime::Handle;

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use coterie_cluster::topology::{Member, Step, Topology};
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::cluster::endpoints::Endpoints;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::endpoints::Endpoints;
 use coterie_executor::session::Origin;
 use coterie_protocol::internal::client::{ClientMember, ClientTopology};
 use coterie_protocol::{NodeId, PartitionId};

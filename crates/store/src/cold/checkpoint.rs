@@ -5,10 +5,10 @@ use bytes::{Buf, BufMut, Bytes};
 use coterie_disk::tier::Address;
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
-use super::{Stub, Summary};
 use crate::effect::{Effect, Effects, MalformedEffect, Stamped};
 use crate::partition::discard;
-use crate::state::KeyState;
+use crate::value::state::KeyState;
+use crate::value::stub::{Stub, Summary};
 use crate::{AccessClock, Entry, Half, Kind, Merged, Partition, Parts};
 
 const MALFORMED: MalformedEffect = MalformedEffect { at: 0 };

@@ -4,8 +4,8 @@ use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
 use coterie_types::chunks::{Chunk, Chunks};
 
-use super::{ColdError, Wait};
-use crate::module::unshared;
+use crate::value::cold::{ColdError, Wait};
+use crate::value::module::unshared;
 use crate::{ColdShelf, Entry, Partition, ShelfCopy};
 
 /// A smaller chunk saves little beside its stub.
@@ -13,26 +13,10 @@ const WORTHWHILE_BYTES: usize = 512;
 /// A value with less in its chunks frees more memory if it goes as a whole.
 const LONG_BYTES: usize = 16 << 10;
 
-/// Returns resident copies of chunks. The cold ones don't stay loaded. Blocks.
-pub(crate) fn read_chunks(chunks: &[&Chunk]) -> Result<Vec<Chunk>, ColdError> {
-    let mut all = Vec::with_capacity(chunks.len());
-    for batch in chunks.chunks(ColdShelf::BATCH) {
-        let cold = Vec::from_iter(batch.iter().copied().filter_map(ColdShelf::of));
-        let _loaded = ColdShelf::preload_chunks(&cold);
-        for &chunk in batch {
-            all.push(match ColdShelf::of(chunk) {
-                Some(cold) => cold.read_chunk(Wait::Block)?,
-                None => chunk.clone(),
-            });
-        }
-    }
-    Ok(all)
-}
-
 impl Entry {
     /// The chunks of a module value that is not a stub.
     #[inline]
-    pub(super) fn own_chunks(&self) -> Option<&Chunks> {
+    pub(crate) fn own_chunks(&self) -> Option<&Chunks> {
         self.own_module()?.chunks()
     }
 
@@ -40,7 +24,7 @@ impl Entry {
         self.own_chunks()?.overlapping(first..=first).next()
     }
 
-    pub(super) fn cold_chunks(&self) -> impl Iterator<Item = &ColdShelf> {
+    pub(crate) fn cold_chunks(&self) -> impl Iterator<Item = &ColdShelf> {
         let chunks = self.own_chunks().into_iter();
         chunks.flat_map(|it| {
             it.starting_at(0)
@@ -49,7 +33,7 @@ impl Entry {
         })
     }
 
-    pub(super) fn goes_by_chunk(&self) -> bool {
+    pub(crate) fn goes_by_chunk(&self) -> bool {
         self.own_chunks().is_some_and(|it| {
             it.cold_len() > 0
                 || it.length() >= LONG_BYTES.max(it.len() * WORTHWHILE_BYTES)
@@ -57,12 +41,12 @@ impl Entry {
         })
     }
 
-    pub(super) fn stays_in_memory(&self) -> bool {
+    pub(crate) fn stays_in_memory(&self) -> bool {
         self.own_module().is_some_and(|it| it.stays_in_memory())
     }
 
     /// Copies of the resident chunks that are worthwhile or have `bytes_min`, mostly from the oldest on.
-    pub(super) fn chunk_copies(&self, bytes_min: usize) -> impl Iterator<Item = ShelfCopy> {
+    pub(crate) fn chunk_copies(&self, bytes_min: usize) -> impl Iterator<Item = ShelfCopy> {
         let resident = self.own_chunks().into_iter().flat_map(|chunks| {
             // The cold ones usually come first, and are then never visited.
             let all = chunks
@@ -91,7 +75,7 @@ impl Entry {
     }
 
     /// Makes all chunks resident.
-    pub(super) fn promote_chunks(&mut self, wait: Wait) -> Result<(), ColdError> {
+    pub(crate) fn promote_chunks(&mut self, wait: Wait) -> Result<(), ColdError> {
         let read: Result<Vec<_>, _> = self.cold_chunks().map(|it| it.read_chunk(wait)).collect();
         for chunk in read? {
             self.set_chunk(chunk);
@@ -102,14 +86,14 @@ impl Entry {
 
 impl Partition {
     /// Returns whether the key has a value with chunks.
-    pub(super) fn set_chunk(&mut self, database: DatabaseId, key: &[u8], chunk: Chunk) -> bool {
+    pub(crate) fn set_chunk(&mut self, database: DatabaseId, key: &[u8], chunk: Chunk) -> bool {
         self.convert(database, key, |it| it.set_chunk(chunk))
             .flatten()
             .is_some()
     }
 
     /// Returns whether a key still has a resident chunk. Its database may have become eventually consistent, where chunks stay.
-    pub(super) fn has_spillable(&self, database: DatabaseId, key: &[u8], chunk: &Chunk) -> bool {
+    pub(crate) fn has_spillable(&self, database: DatabaseId, key: &[u8], chunk: &Chunk) -> bool {
         let found = self
             .find(database, key, 0)
             .and_then(|it| it.chunk_at(chunk.first));
@@ -119,7 +103,7 @@ impl Partition {
     }
 
     /// Returns the cold chunk that an entry has at an address.
-    pub(super) fn chunk_stored_at<'e>(
+    pub(crate) fn chunk_stored_at<'e>(
         &self,
         entry: &'e Entry,
         address: Address,

@@ -4,9 +4,10 @@ use coterie_disk::tier::Address;
 use coterie_protocol::{DatabaseId, Version};
 use smallvec::SmallVec;
 
-use super::{ColdError, ColdSource, Stub, Wait};
 use crate::effect::{Effect, Kind};
 use crate::partition::discard;
+use crate::value::cold::{ColdError, ColdSource, Wait};
+use crate::value::stub::Stub;
 use crate::{AccessClock, Entry, Keyspace, Partition};
 
 /// An entry whose value can be read: the one in the table, or a temporary copy.
@@ -81,7 +82,7 @@ impl Partition {
     }
 
     /// Changes how a key's value is kept, which is no change that anyone is told of.
-    pub(super) fn convert<R>(
+    pub(crate) fn convert<R>(
         &mut self,
         database: DatabaseId,
         key: &[u8],
@@ -238,14 +239,14 @@ impl Partition {
             return;
         }
         if entry.own_chunks().is_some() {
-            return drop(entry.set_stub(super::damaged(entry.stored_type())));
+            return drop(entry.set_stub(crate::value::stub::damaged(entry.stored_type())));
         }
         if entry.kind() == Kind::String {
             return entry.edit_stub(Stub::damage);
         }
         // It must lose to the collection at other replicas: two types with one stamp would delete each other.
         entry.set_version(Version(entry.version().0.saturating_sub(1)));
-        entry.set_stub(super::shelves::damaged(Kind::String));
+        entry.set_stub(crate::value::stub::damaged(Kind::String));
     }
 
     /// Returns an entry in a form whose value can be read, and changes nothing.

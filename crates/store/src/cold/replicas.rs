@@ -2,9 +2,9 @@
 
 use coterie_protocol::DatabaseId;
 
-use super::Wait;
-use super::shelves::damaged;
 use crate::effect::{Effect, Effects, MalformedEffect, StringEncoding};
+use crate::value::cold::Wait;
+use crate::value::stub::damaged;
 use crate::{AccessClock, Partition, ValueType};
 
 /// Appends a key whose value is lost, for another node. It is a `Put` with the type as its value, so it has no address.

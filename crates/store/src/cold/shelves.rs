@@ -5,11 +5,15 @@ use std::sync::Arc;
 use coterie_disk::tier::Address;
 use coterie_protocol::{Actor, DatabaseId, Version};
 
-use super::{ColdError, ColdTotals, Stub, Summary, Wait};
-use crate::blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, ShelfSource, Shelves, name_of};
-use crate::collection::{Bounds, Collection};
+use super::ColdTotals;
 use crate::effect::{Effect, Kind, MalformedEffect, StringEncoding};
-use crate::{Entry, Partition, PartitionGuard, Parts, Store, ValueType};
+use crate::value::blocks::{
+    BlockView, Blocks, ColdShelf, ShelfCopy, ShelfSource, Shelves, name_of,
+};
+use crate::value::cold::{ColdError, Wait};
+use crate::value::collection::{Bounds, Collection};
+use crate::value::stub::damaged;
+use crate::{Entry, Partition, PartitionGuard, Parts, Store};
 
 /// Memory above which a list or stream goes by shelf.
 const LONG_BYTES: usize = 1 << 20;
@@ -154,21 +158,10 @@ impl Store {
 }
 
 /// The part of a value that addresses a record.
-pub(super) enum Stored<'a> {
+pub(crate) enum Stored<'a> {
     /// With its number.
     Shelf(usize),
     Chunk(&'a ColdShelf),
-}
-
-/// The stub of a value that is lost.
-pub(crate) fn damaged(value_type: impl Into<ValueType>) -> Stub {
-    Stub::of(Summary {
-        address: None,
-        value_type: value_type.into(),
-        encoding: StringEncoding::Raw,
-        value_bytes: 0,
-        was_read: false,
-    })
 }
 
 impl Partition {
@@ -263,7 +256,7 @@ impl Partition {
     }
 
     /// Returns the database in which a key has a shelf at an address, and that shelf.
-    pub(super) fn shelf_stored_at(
+    pub(crate) fn shelf_stored_at(
         &self,
         key: &[u8],
         address: Address,
@@ -279,7 +272,7 @@ impl Partition {
     }
 
     /// Points a shelf to a copy of its record. Returns whether there is such a shelf.
-    pub(super) fn relocate_shelf(&mut self, key: &[u8], from: Address, to: Address) -> bool {
+    pub(crate) fn relocate_shelf(&mut self, key: &[u8], from: Address, to: Address) -> bool {
         let mut is_found = false;
         // Copies of the key in other databases share the record.
         while from != to
@@ -317,7 +310,7 @@ impl Partition {
 
     /// Gives up the record of a shelf. Returns whether that has lost elements. A single server keeps the other shelves,
     /// whereas a cluster repairs whole keys.
-    pub(super) fn mark_shelf_damaged(&mut self, key: &[u8], address: Address) -> bool {
+    pub(crate) fn mark_shelf_damaged(&mut self, key: &[u8], address: Address) -> bool {
         // Copies of the key in other databases share the record.
         while self.promote_shelf(key, address) {}
         if self.copy().is_none() {

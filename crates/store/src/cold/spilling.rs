@@ -4,8 +4,10 @@ use bytes::Bytes;
 use coterie_disk::tier::Address;
 use coterie_protocol::{DatabaseId, Version};
 
-use super::{Stub, Summary, Value, Wait};
-use crate::register::Content;
+use crate::value::cold::Wait;
+use crate::value::register::Content;
+use crate::value::stored::Value;
+use crate::value::stub::{Stub, Summary};
 use crate::{Entry, Partition, PartitionGuard, ValueType};
 
 /// An encoded value, which is written or compressed while its partition is unlocked.

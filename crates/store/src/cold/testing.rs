@@ -10,7 +10,8 @@ use coterie_base::lock::Mutex;
 use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
 
-use super::{ColdError, ColdSource, ValueCopy, Wait};
+use super::ValueCopy;
+use crate::value::cold::{ColdError, ColdSource, Wait};
 use crate::{AccessClock, Entry, Partition};
 
 #[derive(Default)]

@@ -8,12 +8,15 @@
 //! They share one mechanism, the [`CountedTree`]. Both report the memory they take as the allocator
 //! counts it, without the heap memory that their elements point to.
 
+pub(crate) mod buckets;
 mod chunked;
 mod counted_tree;
 mod numbered;
+pub(crate) mod prefetch;
 mod score_index;
 mod sequence;
 mod sorted_set;
+pub(crate) mod table;
 
 pub use chunked::Chunked;
 pub use counted_tree::{CountedTree, Keyed, Range};

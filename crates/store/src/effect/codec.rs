@@ -263,7 +263,7 @@ impl Effect<'_> {
 }
 
 /// Tag of the marker that changes the database.
-pub(super) const DATABASE: u8 = 9;
+pub(crate) const DATABASE: u8 = 9;
 
 /// Appends a marker that sets the database of all following effects.
 pub fn encode_database(database: DatabaseId, out: &mut Vec<u8>) {
@@ -271,7 +271,7 @@ pub fn encode_database(database: DatabaseId, out: &mut Vec<u8>) {
     out.put_number(database.0.into());
 }
 
-pub(super) const MOVED_FROM: u8 = 33;
+pub(crate) const MOVED_FROM: u8 = 33;
 
 impl MovedFrom<'_> {
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -283,7 +283,7 @@ impl MovedFrom<'_> {
 }
 
 /// Tag of the marker that skips versions.
-pub(super) const SKIP: u8 = 36;
+pub(crate) const SKIP: u8 = 36;
 
 /// Appends a marker that skips versions before the next effect, if there are any.
 #[inline]

@@ -8,8 +8,8 @@ use super::{
     Effect, Kind, MalformedEffect, MovedFrom, OperationId, OperationKind, StringEncoding, Timing,
 };
 use crate::Half;
-use crate::blocks::BlockView;
-use crate::module::{hides_unknown_type, known_tag};
+use crate::value::blocks::BlockView;
+use crate::value::module::{hides_unknown_type, known_tag};
 
 /// Returns whether a payload begins as [`encode_expiry`](super::encode_expiry) begins it.
 pub fn is_expiry(payload: &[u8]) -> bool {

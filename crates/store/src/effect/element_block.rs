@@ -13,7 +13,7 @@
 use coterie_types::codec::Writer;
 
 use super::{Effect, Kind};
-use crate::blocks::varint;
+use crate::value::blocks::varint;
 
 const SHARED_BITS: u32 = 4;
 const SHARED_MAX: usize = (1 << SHARED_BITS) - 1;
@@ -56,7 +56,7 @@ impl<'a> Effect<'a> {
 }
 
 impl<'a> ElementBlock<'a> {
-    pub(super) fn is_valid(mut self) -> bool {
+    pub(crate) fn is_valid(mut self) -> bool {
         (0..self.count).all(|_| self.read().is_some()) && self.bytes.is_empty()
     }
 
@@ -104,7 +104,7 @@ impl<'a> ElementBlock<'a> {
 }
 
 /// A block that is being written.
-pub(super) struct ElementBlockWriter {
+pub(crate) struct ElementBlockWriter {
     pub kind: Kind,
     count: u16,
     bytes: Vec<u8>,

@@ -7,22 +7,21 @@
 
 mod codec;
 mod decode;
-mod element_block;
+pub(crate) mod element_block;
 #[cfg(test)]
 mod tests;
 mod timing;
-mod whole_value;
 
 use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
 
 use crate::Half;
-use crate::module::Tag;
+use crate::value::module::Tag;
 
+pub use crate::value::whole_value::{EncodedValue, ValueEncoder};
 pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_skip, encode_stamp};
 pub use decode::{Effects, Stamped, is_expiry, split_actor};
 pub use element_block::ElementBlock;
 pub use timing::Timing;
-pub use whole_value::{EncodedValue, ValueEncoder};
 
 /// Encoding that Redis would use for a string, as reported by `OBJECT ENCODING`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -331,7 +330,7 @@ pub enum Effect<'a> {
         key: &'a [u8],
         /// Stamp of the value that it was made from. Without a value, a mark before which nothing exists.
         base: Stamp,
-        /// The whole sketch, see [`hyperloglog`](crate::hyperloglog).
+        /// The whole sketch, see [`hyperloglog`](crate::value::hyperloglog).
         value: &'a [u8],
     },
     /// The key got this type by a write of which nothing else is left. Only in encoded key states, as replicas exchange

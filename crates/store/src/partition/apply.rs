@@ -7,11 +7,11 @@ use coterie_protocol::{Actor, DatabaseId, Version};
 use super::{Cause, Partition, Removal, discard};
 use crate::Half;
 use crate::access::AccessClock;
-use crate::blocks::BlockView;
-use crate::collection::{Bounds, Collection, SmallMut};
 use crate::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
-use crate::entry::{Entry, Parts, element_effect};
 use crate::keyspace::Keyspace;
+use crate::value::blocks::BlockView;
+use crate::value::collection::{Bounds, Collection, SmallMut};
+use crate::value::entry::{Entry, Parts, element_effect};
 
 impl Partition {
     /// Applies a change. The same effects in the same order result in the same state on any node. Versions

@@ -42,7 +42,7 @@ impl<'a> Effect<'a> {
 impl Partition {
     /// Applies an [`Effect::Copy`]. Blocks are shared, in memory as on disk.
     #[cold]
-    pub(super) fn copy_key(
+    pub(crate) fn copy_key(
         &mut self,
         (within, source): (DatabaseId, &[u8]),
         target: (DatabaseId, &[u8]),
@@ -58,7 +58,7 @@ impl Partition {
     }
 
     /// Loads a value that is about to get another key: garbage collection finds a stub only under the key of its record.
-    pub(super) fn require_source(&mut self, database: DatabaseId, key: &[u8]) {
+    pub(crate) fn require_source(&mut self, database: DatabaseId, key: &[u8]) {
         if let Some(kind) = self.find_stub(database, key).map(Entry::kind) {
             self.require(database, key, kind);
         }

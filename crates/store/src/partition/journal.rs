@@ -9,7 +9,7 @@ use super::observers::Removal;
 use crate::Departure;
 
 /// The expiries since a transaction's first change. Its Redis commands wait in the tap, and end with this too.
-pub(super) struct Journal {
+pub(crate) struct Journal {
     pub removals: Vec<Removal>,
     /// The partition's version and counts of expiries before the transaction.
     version: Version,

@@ -7,13 +7,13 @@ use coterie_base::events::Subkeys;
 use coterie_protocol::DatabaseId;
 
 use super::{Cause, Partition, Removal};
-use crate::departed::Departure;
-use crate::state::KeyState;
+use crate::partition::departed::Departure;
+use crate::value::state::KeyState;
 
 impl Partition {
     /// Removes the expired fields of a hash, and the key together with its last field.
     #[inline]
-    pub(super) fn lapse_fields(
+    pub(crate) fn lapse_fields(
         &mut self,
         database: DatabaseId,
         key: &[u8],
@@ -27,7 +27,7 @@ impl Partition {
     }
 
     /// Removes up to `max` expired fields of a hash. Returns the number of them.
-    pub(super) fn lapse(
+    pub(crate) fn lapse(
         &mut self,
         database: DatabaseId,
         key: &[u8],

@@ -6,9 +6,9 @@ use smallvec::SmallVec;
 use super::journal::Journal;
 use super::unlogged::Unlogged;
 use super::walked::Walks;
-use crate::departed::{Departure, Expiry, ExpiryDetail, Noted};
-use crate::marks::Subscribers;
-use crate::tap::Tap;
+use crate::keyspace::subscribers::Subscribers;
+use crate::partition::departed::{Departure, Expiry, ExpiryDetail, Noted};
+use crate::partition::tap::Tap;
 use crate::{Entry, Kind};
 
 /// Tentative work runs with the default, which tells nobody.
@@ -21,19 +21,19 @@ pub(crate) struct Observers {
     /// Keys that expired since the partition was locked.
     pub departed: Vec<Expiry>,
     pub unlogged: Unlogged,
-    pub(super) walks: Walks,
+    pub(crate) walks: Walks,
     /// Numbers of keys and of hash fields that have expired since the start.
-    pub(super) counts: (u64, u64),
-    pub(super) journal: Option<Journal>,
+    pub(crate) counts: (u64, u64),
+    pub(crate) journal: Option<Journal>,
     /// In a scratch partition: the real observers and indexes.
-    pub(super) detached: Option<(Box<Observers>, Indexes)>,
+    pub(crate) detached: Option<(Box<Observers>, Indexes)>,
 }
 
 type Indexes = Vec<(DatabaseId, Subscribers)>;
 
 /// The operation that has found something expired.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// A lookup or active expiry. Only these are counted and cause events, since a replay repeats the others.
     Lookup,
     Edit,
@@ -42,7 +42,7 @@ pub(super) enum Cause {
 }
 
 /// The removal of an expired key, or of expired fields.
-pub(super) struct Removal {
+pub(crate) struct Removal {
     pub database: DatabaseId,
     pub key: SmallVec<u8, 40>,
     /// Version of the key's last change.
@@ -87,17 +87,17 @@ impl Observers {
         }
     }
 
-    pub(super) fn wants_fields(&self) -> bool {
+    pub(crate) fn wants_fields(&self) -> bool {
         let is_recorded = self.tap.is_some() || self.journal.is_some();
         is_recorded || self.noted.fields || self.unlogged.is_wanted()
     }
 
-    pub(super) fn has_event(&self, removal: &Removal) -> bool {
+    pub(crate) fn has_event(&self, removal: &Removal) -> bool {
         self.noted.keys && removal.cause == Cause::Lookup
     }
 
     #[cold]
-    pub(super) fn note(&mut self, removal: Removal, is_led: bool) {
+    pub(crate) fn note(&mut self, removal: Removal, is_led: bool) {
         if self.has_event(&removal) {
             let fields = self.noted.fields.then(|| removal.detail.fields.clone());
             let (deadline, fields) = (removal.detail.deadline, fields.unwrap_or_default());
@@ -108,7 +108,7 @@ impl Observers {
     }
 
     /// Gives a removal its place among the commands of the transaction, or publishes it if there is no journal.
-    pub(super) fn record(&mut self, removal: Removal, is_led: bool) {
+    pub(crate) fn record(&mut self, removal: Removal, is_led: bool) {
         match removal.what {
             Departure::Key => self.counts.0 += removal.count,
             _ => self.counts.1 += removal.count,
@@ -125,7 +125,7 @@ impl Observers {
         }
     }
 
-    pub(super) fn publish(&mut self, removal: &Removal, is_led: bool) {
+    pub(crate) fn publish(&mut self, removal: &Removal, is_led: bool) {
         self.walks.add(removal);
         if is_led {
             self.unlogged.add(removal);
@@ -133,7 +133,7 @@ impl Observers {
     }
 
     /// Returns the database and version of each expiry that is not logged yet, which follow swaps and renumbering.
-    pub(super) fn pending(&mut self) -> impl Iterator<Item = (&mut DatabaseId, &mut Version)> {
+    pub(crate) fn pending(&mut self) -> impl Iterator<Item = (&mut DatabaseId, &mut Version)> {
         let unlogged = self.unlogged.all.iter_mut();
         let removals = self.journal.iter_mut().flat_map(|it| &mut it.removals);
         (unlogged.map(|it| (&mut it.database, &mut it.version)))

@@ -3,7 +3,7 @@
 use coterie_protocol::Version;
 
 use super::Partition;
-use super::ordered::Ordered;
+use super::linearizable::Ordered;
 
 impl Partition {
     /// Moves these keys of all databases into a new partition, which goes on from this one's version. Of an ordered one,

@@ -19,7 +19,7 @@ impl Partition {
 
     /// Must follow each logged phase of an intent.
     #[inline(never)]
-    pub(super) fn account_intent(&mut self, id: u64) {
+    pub(crate) fn account_intent(&mut self, id: u64) {
         let (mut staged_bytes, mut replaced_bytes) = (0, 0);
         for (key, databases) in self.intent(id).into_iter().flat_map(|it| &it.changes) {
             for (&database, staged) in databases {

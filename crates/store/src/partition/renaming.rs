@@ -28,7 +28,7 @@ pub struct Renamed {
 
 /// The keys that were renamed during a walk.
 #[derive(Default)]
-pub(super) struct RenamedKeys {
+pub(crate) struct RenamedKeys {
     names: BTreeSet<(DatabaseId, Vec<u8>)>,
     unwritten: Vec<Renamed>,
 }
@@ -75,7 +75,7 @@ impl Entry {
 impl Partition {
     /// Applies an [`Effect::Rename`].
     #[cold]
-    pub(super) fn rename(
+    pub(crate) fn rename(
         &mut self,
         (within, from): (DatabaseId, &[u8]),
         to: (DatabaseId, &[u8]),

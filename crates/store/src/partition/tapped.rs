@@ -9,7 +9,7 @@ use crate::{AccessClock, Entry};
 impl Partition {
     /// Tells an effect that is about to be applied, after the removal of what it would find expired.
     #[cold]
-    pub(super) fn tell_in_time(
+    pub(crate) fn tell_in_time(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -26,7 +26,7 @@ impl Partition {
 
     /// Does the work of [`Partition::set_elements`].
     #[cold]
-    pub(super) fn set_one_by_one(
+    pub(crate) fn set_one_by_one(
         &mut self,
         (database, key, kind): (DatabaseId, &[u8], Kind),
         effects: &[Effect<'_>],

@@ -11,7 +11,7 @@ use crate::effect::Timing;
 
 /// All times are Unix milliseconds.
 #[derive(Clone, Copy)]
-pub(super) struct Time {
+pub(crate) struct Time {
     /// Never beyond the time of the partition's version.
     reached_ms: u64,
     /// The time of the effects that are being applied, if their versions are ahead of it.
@@ -105,7 +105,7 @@ impl Partition {
     }
 
     /// Returns the time at which an effect with this version finds keys expired.
-    pub(super) fn time_of(&self, version: Version) -> u64 {
+    pub(crate) fn time_of(&self, version: Version) -> u64 {
         match self.is_sealed() {
             true => 0,
             false => self.time.of_change_ms.unwrap_or(version.millis()),
@@ -113,13 +113,13 @@ impl Partition {
     }
 
     /// Notes that something was removed because it had expired by a time.
-    pub(super) fn note_removal(&mut self, time_ms: u64) {
+    pub(crate) fn note_removal(&mut self, time_ms: u64) {
         note_removal((&mut self.clock, &mut self.time), time_ms);
     }
 }
 
 /// The same for a partition that is borrowed field by field. The next change is not earlier, so a replay finds it gone, too.
-pub(super) fn note_removal((clock, time): (&mut HybridClock, &mut Time), time_ms: u64) {
+pub(crate) fn note_removal((clock, time): (&mut HybridClock, &mut Time), time_ms: u64) {
     clock.observe(Version::new(time_ms, 0));
     time.reach(time_ms);
 }

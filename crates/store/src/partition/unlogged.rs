@@ -15,7 +15,7 @@ pub struct Expired {
     key: Box<[u8]>,
     field: Option<Vec<u8>>,
     /// Version of the key's last change before.
-    pub(super) version: Version,
+    pub(crate) version: Version,
 }
 
 impl Expired {
@@ -33,7 +33,7 @@ impl Expired {
     }
 }
 
-pub(super) fn follow_swap(database: &mut DatabaseId, one: DatabaseId, other: DatabaseId) {
+pub(crate) fn follow_swap(database: &mut DatabaseId, one: DatabaseId, other: DatabaseId) {
     if *database == one {
         *database = other;
     } else if *database == other {
@@ -45,17 +45,17 @@ pub(super) fn follow_swap(database: &mut DatabaseId, one: DatabaseId, other: Dat
 pub(crate) struct Unlogged {
     /// Shared by all partitions of a store.
     pub is_wanted: Arc<AtomicBool>,
-    pub(super) all: Vec<Expired>,
+    pub(crate) all: Vec<Expired>,
     /// Time of the last expiries that came from a leader, in Unix milliseconds.
     followed_ms: u64,
 }
 
 impl Unlogged {
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         self.is_wanted.load(Ordering::Relaxed)
     }
 
-    pub(super) fn add(&mut self, removal: &Removal) {
+    pub(crate) fn add(&mut self, removal: &Removal) {
         if self.is_wanted() {
             self.all.extend(removal.parts().map(|field| Expired {
                 database: removal.database,

@@ -4,19 +4,19 @@ use coterie_protocol::DatabaseId;
 
 use super::Partition;
 use crate::access::AccessClock;
-use crate::entry::Entry;
+use crate::value::entry::Entry;
 
 /// Size of a partition's notes from which it wants no more.
 const BYTES_MAX: usize = 16 * 1024;
 
 /// For each use of a key: its database `u16`, and its name as `u32` and bytes. Integers are little-endian.
 #[derive(Default)]
-pub(super) struct UsedKeys(Vec<u8>);
+pub(crate) struct UsedKeys(Vec<u8>);
 
 impl Partition {
     /// Like [`Partition::get`], but removes nothing.
     #[inline(never)]
-    pub(super) fn get_followed(
+    pub(crate) fn get_followed(
         &mut self,
         database: DatabaseId,
         key: &[u8],

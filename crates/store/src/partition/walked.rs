@@ -11,7 +11,7 @@ use super::observers::{Cause, Removal};
 use super::renaming::RenamedKeys;
 use crate::Departure;
 use crate::effect::{Effect, Kind};
-use crate::entry::element_effect;
+use crate::value::entry::element_effect;
 
 /// A key that expired during a checkpoint.
 pub struct Gone {
@@ -43,7 +43,7 @@ pub enum Walker {
 
 /// The walks of a partition, by [`Walker`].
 #[derive(Default)]
-pub(super) struct Walks {
+pub(crate) struct Walks {
     are_running: [bool; 2],
     /// The keys that have expired; `None` without a walk, or if the partition is replicated.
     gone: [Option<Vec<Gone>>; 2],

@@ -4,8 +4,8 @@ use coterie_protocol::DatabaseId;
 
 use super::Partition;
 use crate::Entry;
-use crate::collection::Bounds;
 use crate::effect::{Effect, Kind};
+use crate::value::collection::Bounds;
 
 /// This many members are removed, or bytes padded, in a few milliseconds at most.
 const MEMBERS_MAX: usize = 16 * 1024;

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::{RecoveryPlan, Topology};
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_engine::Engine;

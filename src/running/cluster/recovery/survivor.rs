@@ -4,13 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coterie_base::aside::{aside, try_aside};
+use coterie_base::offload::{aside, try_aside};
 use coterie_cluster::topology::{self, RecoveryPlan};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
+use coterie_executor::cluster::{log_failure, own_id};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{log_failure, own_id};
 use coterie_protocol::{ClusterId, Epoch, NodeId};
-use coterie_replication::ordered::wire::Claim;
+use coterie_replication::wire::linearizable::Claim;
 use serde::{Deserialize, Serialize};
 
 use super::lost_writes::Baseline;

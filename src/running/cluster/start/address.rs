@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_cluster::topology::Description;
 use coterie_config::{Config, doors};
-use coterie_executor::node::cluster_view;
+use coterie_executor::cluster;
 
 use super::{ClusterError, internal_bind, internal_doors};
 
@@ -14,7 +14,7 @@ const LOOKUPS_MAX: usize = 120;
 
 /// Returns this node's description for the topology.
 pub(super) fn describe(config: &Config) -> Result<Description, ClusterError> {
-    let mut member = cluster_view::own_member(config, config.client_port());
+    let mut member = cluster::own_member(config, config.client_port());
     let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
     if !has_secret && !member.internal.ip().is_loopback() {
         // Without a secret, only loopback addresses are of use.

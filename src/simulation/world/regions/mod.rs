@@ -10,9 +10,9 @@ mod wan;
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
+use coterie_executor::feeds::region::{Fork, Rewind, Role};
 use coterie_executor::node::Node;
-use coterie_executor::node::region::{Fork, Rewind, Role};
 use coterie_feeds::changes::mirror::{Mirror, contents};
 use coterie_feeds::changes::{Cursor, Scope, Start};
 use coterie_feeds::regions::apply::{self, ApplyError};

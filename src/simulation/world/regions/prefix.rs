@@ -9,7 +9,7 @@ use coterie_feeds::changes::mirror::{Mirror, contents};
 use coterie_feeds::changes::{Batch, Cursor, Item, Progress, Scope, Start, Subscription};
 use coterie_order::Position;
 use coterie_protocol::PartitionId;
-use coterie_store::region::Access;
+use coterie_store::linearizable::region::Access;
 
 /// The keys of a partition, with checksums.
 type Contents = BTreeSet<String>;

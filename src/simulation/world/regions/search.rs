@@ -1,6 +1,6 @@
 //! Queries at a standby, during its copy and afterwards (Q8).
 
-use coterie_executor::node::region::Role;
+use coterie_executor::feeds::region::Role;
 
 use super::{PRIMARY, Regions, STANDBY};
 use crate::simulation::judge::Call;

@@ -1,11 +1,11 @@
 //! A cluster with a role, on which it agrees at once. Its nodes learn of it late.
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
 use coterie_config::Address;
-use coterie_executor::node::region::{Link, Region, Role};
+use coterie_executor::feeds::region::{Link, Region, Role};
 use coterie_feeds::regions::link;
 use coterie_protocol::PartitionId;
-use coterie_store::region::Name;
+use coterie_store::linearizable::region::Name;
 
 use crate::simulation::faults::Fault;
 use crate::simulation::process::Process;

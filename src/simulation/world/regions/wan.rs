@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use coterie_base::seams::{OwnedReadHalf, TcpStream, random_range, select, simulated};
+use coterie_base::test_hooks::{OwnedReadHalf, TcpStream, random_range, select, simulated};
 use coterie_cluster::transport::simulated::Wires;
+use coterie_executor::feeds::region_link::HeardBarrier;
 use coterie_executor::node::Node;
-use coterie_executor::node::region_link::HeardBarrier;
 use coterie_feeds::regions::link::sender;
-use redis_protocol::resp2::{decode::decode, types::OwnedFrame};
+use redis_protocol::resp2::decode::decode;
+use redis_protocol::resp2::types::OwnedFrame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::simulation::faults::{Fault, disturb};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
+use coterie_executor::metadata::indexes::{Catalog, StoredIndex};
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::{Catalog, StoredIndex};
 use coterie_executor::{Pipeline, execute};
 use coterie_protocol::{DatabaseId, OwnedRequest};
 use redis_protocol::resp2::decode::decode;

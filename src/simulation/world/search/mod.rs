@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
+use coterie_executor::metadata::indexes::{Lexicon, SearchMetadata};
 use coterie_executor::node::Node;
 use coterie_executor::node::distributed::Breakpoint;
-use coterie_executor::node::indexes::{Lexicon, SearchMetadata};
 use coterie_replication::Task;
 
 use super::layouts::Layouts;

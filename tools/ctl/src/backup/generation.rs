@@ -13,8 +13,8 @@ use std::ops::{Range, RangeInclusive};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_engine::backup::{Position, TransactionRecord};
-use coterie_executor::node::indexes::SearchMetadata;
-use coterie_executor::node::metadata_history::History;
+use coterie_executor::metadata::history::History;
+use coterie_executor::metadata::indexes::SearchMetadata;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

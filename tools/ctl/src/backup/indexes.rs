@@ -1,6 +1,6 @@
 //! The definitions, aliases and synonyms of indexes, and dictionaries, in backups and exports. A restore creates them anew, and the target builds them.
 
-use coterie_executor::node::indexes::{Catalog, Lexicon, SearchMetadata};
+use coterie_executor::metadata::indexes::{Catalog, Lexicon, SearchMetadata};
 use coterie_protocol::remote;
 
 use super::destination::Destination;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::node::indexes::SearchMetadata;
-use coterie_executor::node::metadata_history::{History, Item};
+use coterie_executor::metadata::history::{History, Item};
+use coterie_executor::metadata::indexes::SearchMetadata;
 use coterie_rdb::functions;
 
 use super::chain::Chain;

@@ -3,7 +3,8 @@
 use coterie_base::clock::Clock;
 use coterie_protocol::Frame;
 use coterie_rdb::Value;
-use coterie_store::{Attribute, GroupState, Kind, PendingState, StreamMark, hyperloglog};
+use coterie_store::value::hyperloglog;
+use coterie_store::{Attribute, GroupState, Kind, PendingState, StreamMark};
 use sha2::{Digest, Sha256};
 
 use super::CompareError;

@@ -10,8 +10,8 @@ use coterie_commands::import::{
     Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside,
 };
 use coterie_engine::backup::UNFINISHED_RESTORE;
+use coterie_executor::metadata::indexes::SearchMetadata;
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::SearchMetadata;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_rdb::file::{Item, Key};
 use coterie_rdb::{AnyValue, Value};

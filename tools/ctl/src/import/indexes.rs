@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_executor::node::indexes::{Catalog, SearchMetadata, StoredIndex};
+use coterie_executor::metadata::indexes::{Catalog, SearchMetadata, StoredIndex};
 use coterie_feeds::redis_replication::definitions::{self, Source};
 use coterie_protocol::remote::Reply;
 use coterie_search::{Definition, InfoValue};

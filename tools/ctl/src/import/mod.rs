@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use coterie_commands::import::{Accepted, Source};
-use coterie_executor::node::indexes::{Catalog, SearchMetadata};
+use coterie_executor::metadata::indexes::{Catalog, SearchMetadata};
 use coterie_feeds::redis_replication::definitions::{DICTIONARIES, is_of_search};
 use serde_json::{Map, Value, json};
 

@@ -7,7 +7,8 @@ use std::process::ExitCode;
 use coterie_cluster::topology::{self, Salvage};
 use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError};
 use coterie_disk::wal::{Inspection, LogOffset, inspect};
-use coterie_engine::{MANY, value_files};
+use coterie_engine::MANY;
+use coterie_engine::recovery::value_files;
 use serde_json::json;
 
 use crate::Error;

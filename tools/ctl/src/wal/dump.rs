@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use coterie_disk::wal::{LogOffset, Record, inspect};
-use coterie_engine::effect_text::{Text, print_effects};
-use coterie_engine::explain;
+use coterie_engine::records::effect_text::{Text, print_effects};
+use coterie_engine::records::explain;
 use coterie_protocol::{Actor, Stamp};
 
 use super::replay_start;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use coterie_disk::wal::{RepairStep, repair};
-use coterie_engine::value_files;
+use coterie_engine::recovery::value_files;
 
 use super::check::report;
 use crate::Error;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::try_aside;
-use coterie_base::lasting::lasting;
 use coterie_base::lock::Mutex;
+use coterie_base::offload::try_aside;
+use coterie_base::supervision::lasting;
 use coterie_protocol::{ClusterId, Epoch, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;

@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coterie_base::aside::try_aside;
 use coterie_base::lock::{Mutex, place};
+use coterie_base::offload::try_aside;
 use serde::{Deserialize, Serialize};
 
 use super::patience::Patience;

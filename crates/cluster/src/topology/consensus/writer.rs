@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use coterie_base::lasting::vital_thread;
 use coterie_base::lock::Mutex;
+use coterie_base::supervision::vital_thread;
 use tokio::sync::{mpsc, oneshot};
 
 use super::files;

@@ -101,7 +101,7 @@ impl Participant {
         loop {
             self.report();
             let due = self.report_due();
-            coterie_base::seams::select! {
+            coterie_base::test_hooks::select! {
                 changed = topologies.changed() => {
                     if changed.is_err() {
                         return;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
 use serde::Serialize;

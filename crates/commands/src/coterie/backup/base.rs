@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use coterie_base::aside::detach;
+use coterie_base::offload::detach;
 use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_engine::CheckpointClaim;
 use coterie_engine::backup::{BasePart, SNAPSHOT_FAILED};

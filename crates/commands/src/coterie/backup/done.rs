@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::node::backup_bookmarks::{BACKUP_BOOKMARKS, Bookmarks};
-use coterie_executor::node::last_backup::LAST_BACKUP;
+use coterie_executor::metadata::backup_bookmarks::{BACKUP_BOOKMARKS, Bookmarks};
+use coterie_executor::metadata::last_backup::LAST_BACKUP;
 use coterie_executor::{CommandError, Control, consensus};
 use coterie_protocol::NodeId;
 

@@ -1,6 +1,6 @@
 //! `COTERIE.BACKUP LOADING`: keeps clients from the data during a restore or import, and lets them in again.
 
-use coterie_executor::node::restore::RESTORING;
+use coterie_executor::metadata::restore::RESTORING;
 use coterie_executor::{CommandError, Control, consensus};
 
 use super::Outcome;

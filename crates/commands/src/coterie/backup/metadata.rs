@@ -1,7 +1,7 @@
 //! `COTERIE.BACKUP METADATA`: the history of users, libraries, indexes, policies and cluster-wide settings.
 
 use coterie_executor::admission::permissions;
-use coterie_executor::node::{last_backup, metadata_history};
+use coterie_executor::metadata::{history, last_backup};
 use coterie_executor::{CommandError, Control};
 use coterie_protocol::OwnedRequest;
 
@@ -19,7 +19,7 @@ pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
     let shows_users = may_run(call, ["ACL", "LIST"]);
     let answer = aside(move || {
         last_backup::note_running(&node);
-        let mut history = metadata_history::flush(&node);
+        let mut history = history::flush(&node);
         history.trim(since_ms, usize::MAX);
         if !shows_users {
             history.hide_users();

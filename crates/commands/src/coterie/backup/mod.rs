@@ -11,18 +11,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::admission::region::check_complete;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::metadata::history::changed_settings;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::metadata_history::changed_settings;
 use coterie_executor::session::backup::Reading;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, PartitionId, ReplyWriter};
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use coterie_replication::{Replication, Vouched};
 
 use crate::acl;

@@ -5,7 +5,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use coterie_protocol::{DatabaseId, Stamp};
-use coterie_store::siblings::{STAMP_BYTES, stamp_bytes, stamp_from};
+use coterie_store::value::siblings::{STAMP_BYTES, stamp_bytes, stamp_from};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Most stamps in a context: enough for 16 replicas that have each reached the limit of siblings apart from the others.

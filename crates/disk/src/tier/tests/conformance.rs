@@ -88,7 +88,7 @@ impl ValueStore for Buggy {
 #[test]
 fn each_bug_breaks_its_rule() {
     // The seed decides how much a power loss takes.
-    coterie_base::seams::simulated::begin(1, None);
+    coterie_base::test_hooks::simulated::begin(1, None);
     for (bug, rule) in [
         (Bug::AlignsReads, "any range"),
         (Bug::PadsReads, "beyond the end"),

@@ -2,7 +2,7 @@
 
 use super::replicas::{FIRST, at, encoded, follow, follower};
 use super::*;
-use crate::sections::Section;
+use crate::records::sections::Section;
 use crate::{Change, EFFECTS, MANY, backup};
 
 /// Returns the leader's record of a transaction, and its sections.

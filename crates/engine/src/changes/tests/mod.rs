@@ -9,7 +9,7 @@ use coterie_store::effect::{Effect, Effects, Kind, StringEncoding, is_expiry};
 use tempfile::tempdir;
 
 use super::*;
-use crate::recovery_tests::{moment, open, wait_for_room};
+use crate::recovery::tests::{moment, open, wait_for_room};
 use crate::{Engine, ExpiryCycle, Scope, Transaction};
 
 mod batches;

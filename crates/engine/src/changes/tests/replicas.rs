@@ -9,7 +9,7 @@ use coterie_store::PastChange;
 use coterie_store::effect::encode_expiry;
 
 use super::*;
-use crate::history::LoggedChange;
+use crate::records::payloads::LoggedChange;
 use crate::{Report, Role, StartBody, Wanted};
 
 pub(super) const FIRST: Term = Term::ZERO.next_grouped(Actor(1));

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::batches::record_of;
 use super::replicas::{FIRST, at, encoded, follower};
 use super::*;
-use crate::history::LoggedChange;
+use crate::records::payloads::LoggedChange;
 
 /// A key of each partition.
 const KEYS: [&str; 2] = ["b", "a"];

@@ -1,15 +1,16 @@
 //! Writes a large value in the parts that its reader returns.
 
 use coterie_protocol::{DatabaseId, Version};
-use coterie_store::cold::UnreadableKey;
 use coterie_store::effect::Effect;
-use coterie_store::reader::{Origin, ReadError, ValueReader};
+use coterie_store::partition::pinned::UnreadableKey;
+use coterie_store::partition::reader::{Origin, ValueReader};
+use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, PartitionGuard};
 
 use super::{BLOCK_BYTES, Interruption, Walk, encode_whole, forget};
 use crate::checkpoint::blocks::{begin_shelves, encode_entry, encode_part};
-use crate::long_commands::Needs;
 use crate::spool::{Spool, can_spool};
+use crate::transaction::long_commands::Needs;
 
 /// A key with the version and access bits of its snapshot.
 #[derive(Clone, Copy)]

@@ -9,10 +9,10 @@ mod renamed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use coterie_base::seams::Limit;
+use coterie_base::test_hooks::Limit;
 use coterie_disk::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
-use coterie_store::module::Derived;
+use coterie_store::value::module::Derived;
 use coterie_store::{Entry, Gone, Half, Partition, PartitionGuard, Walker};
 
 use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};

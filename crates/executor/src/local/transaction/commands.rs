@@ -14,9 +14,8 @@ use crate::batch::Batch;
 use crate::blocking::Patience;
 use crate::local::Data;
 use crate::local::handler::{call_control, call_data, count_lookups};
+use crate::messaging::tracking::Writer;
 use crate::node::Node;
-use crate::node::statistics::Tally;
-use crate::node::tracking::Writer;
 use crate::offload::Haste;
 use crate::reply::write_failure;
 use crate::routing::router::{MOVING, may_lock_any};
@@ -24,6 +23,7 @@ use crate::session::{Session, track_read};
 use crate::spec::{CommandSpec, Flags, Handler, ScriptHandler};
 use crate::statistics::{Pending, finish, finish_in_script, show_script};
 use crate::table::{self, Command};
+use crate::telemetry::statistics::Tally;
 use crate::{CommandError, CommandResult, Deferred, distributed, reply_limit};
 
 /// Number of arguments up to which a write may build its effects before they are reserved.

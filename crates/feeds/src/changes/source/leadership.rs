@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_disk::wal::LogOffset;
 use coterie_executor::node::Node;
 use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use coterie_replication::Barrier;
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use tokio::time::Instant;
 
 use crate::changes::ChangesError::{self, Unavailable};

@@ -8,9 +8,9 @@ mod task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coterie_base::aside::aside;
 use coterie_base::clock::now_ns;
 use coterie_base::lock::Mutex;
+use coterie_base::offload::aside;
 use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_engine::Engine;
 use coterie_executor::node::Node;
@@ -118,7 +118,7 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
     for (partition, progress) in &found {
         positions[partition.index()] = progress.position;
     }
-    coterie_base::seams::select! {
+    coterie_base::test_hooks::select! {
         committed = leadership.commit(&positions, node.engine.log().appended()) => committed?,
         () = leadership.ended() => return Err(Unavailable),
     }

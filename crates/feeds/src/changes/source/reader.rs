@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_base::seams::batch_limit;
+use coterie_base::test_hooks::batch_limit;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
 use coterie_engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing};

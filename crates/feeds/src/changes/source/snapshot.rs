@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
-use coterie_engine::chunks::Chunk;
-use coterie_engine::deferred::OnDamage;
+use coterie_engine::changes::chunks::Chunk;
+use coterie_engine::linearizable::deferred::OnDamage;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Half, PartitionGuard};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
 use coterie_base::clock::now_ns;
+use coterie_base::offload::aside;
 use coterie_disk::wal::LogOffset;
 use coterie_executor::node::Node;
 use coterie_order::Position;
@@ -88,7 +88,7 @@ pub(super) async fn run(
             None => std::future::pending().await,
         }
     };
-    coterie_base::seams::select! {
+    coterie_base::test_hooks::select! {
         _ = source.serve(askers) => {}
         () = deposed => {}
     }
@@ -98,7 +98,7 @@ impl Source<'_> {
     async fn serve(mut self, mut askers: mpsc::Receiver<Asker>) -> Option<()> {
         loop {
             let mut asker = timeout(IDLE_MAX, askers.recv()).await.ok()??;
-            let mut answer = coterie_base::seams::select! {
+            let mut answer = coterie_base::test_hooks::select! {
                 answer = self.next() => answer,
                 // A consumer has one request at a time, so this means that it has left.
                 _ = askers.recv() => return None,

@@ -1,11 +1,11 @@
 //! Translates an effect into events, without their key, slot and time. The store's encodings stay private.
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::watch::{Event, EventType, Field, Value};
 use coterie_store::effect::Effect;
-use coterie_store::module::{Change, Tag};
-use coterie_store::siblings::{stamp_bytes, stamp_of};
+use coterie_store::value::module::{Change, Tag};
+use coterie_store::value::siblings::{stamp_bytes, stamp_of};
 use coterie_store::{
     Attribute, BlockView, ConsumerState, GroupState, Kind, PendingState, Score, StreamId,
     StreamMark, decode_fields,

@@ -8,9 +8,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::seams::random_range;
+use coterie_base::test_hooks::random_range;
+use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
 use coterie_protocol::watch::Page;
 use tokio_util::task::AbortOnDropHandle;
 

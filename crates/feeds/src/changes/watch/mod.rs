@@ -9,11 +9,11 @@ pub mod poll;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_config::acl::Account;
 use coterie_executor::CommandError;
+use coterie_executor::clients::{Charge, Client};
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::{Charge, Client};
 use coterie_protocol::DatabaseId;
 use coterie_protocol::watch::{NOW, Page, SNAPSHOT};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
 use coterie_executor::{CommandError, CommandResult};
 use coterie_protocol::watch::Page;
 use futures_util::FutureExt as _;

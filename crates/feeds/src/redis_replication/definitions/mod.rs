@@ -2,7 +2,7 @@
 
 mod vectors;
 
-use coterie_executor::node::indexes::{Groups, IndexName, Lexicon};
+use coterie_executor::metadata::indexes::{Groups, IndexName, Lexicon};
 use coterie_protocol::remote::Reply;
 use coterie_protocol::{DatabaseId, Request};
 use coterie_rdb::{BYTES_MAX, DecodeError, Reader};

@@ -5,9 +5,9 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::clients::Client;
 use coterie_executor::forward::time_limit::tolerance;
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
 use coterie_executor::reply::{Replies, Status};
 use coterie_executor::session::{Origin, Session};
 use coterie_executor::spec::{Categories, CommandSpec, Flags, Locks, Parts};

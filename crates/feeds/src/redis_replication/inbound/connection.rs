@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_config::tls::{Failure, named_side, tool_side};
 use coterie_config::{Address, Config};
 use coterie_executor::node::Node;
@@ -261,7 +261,7 @@ fn answer(reply: Reply) -> Answer {
 
 async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Socket>> {
     #[cfg(feature = "testing")]
-    if let Some(stream) = coterie_base::seams::simulated::dial(config.port, address.port) {
+    if let Some(stream) = coterie_base::test_hooks::simulated::dial(config.port, address.port) {
         let (reader, writer) = stream.into_split();
         return Ok(Box::new(tokio::io::join(reader, writer)));
     }

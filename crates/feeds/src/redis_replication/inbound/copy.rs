@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BytesMut};
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_executor::CommandResult;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;

@@ -1,8 +1,8 @@
 //! Copies the definitions of a source's indexes. One that can't be copied is reported, and does not stop the keys.
 
 use coterie_config::Address;
+use coterie_executor::metadata::indexes::Lexicon;
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::Lexicon;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::remote::Reply;
 

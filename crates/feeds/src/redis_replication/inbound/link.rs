@@ -4,8 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_executor::node::following::{LinkProgress, LinkState};
-use coterie_executor::node::ports::ClientPorts;
+use coterie_executor::cluster::ports::ClientPorts;
+use coterie_executor::feeds::inbound::{LinkProgress, LinkState};
 use tokio::time::{Instant, timeout_at};
 
 use super::apply::{Applier, check_ordered};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_config::Address;
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::Slot;
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ pub struct Sample {
     pub(crate) time_ms: Option<u64>,
     /// The same by this node's clock: a moment before the question was sent.
     pub(crate) asked: Instant,
-    /// See [`coterie_executor::node::following::LinkProgress::lineage`].
+    /// See [`coterie_executor::feeds::inbound::LinkProgress::lineage`].
     pub(crate) lineage: Vec<String>,
     /// The address of its own master, if it is a replica whose link is down.
     pub(crate) lost_master: Option<String>,

@@ -8,10 +8,10 @@ use coterie_base::clock::now_ns;
 use coterie_cluster::topology::{Topic, joins_others};
 use coterie_config::{Address, Config};
 use coterie_disk::wal::durable::{self, Readers};
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::inbound::{Plan, Progress, Stage};
+use coterie_executor::metadata::agreed_value::{AgreedValue, Importance};
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed_value::{AgreedValue, Importance};
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::following::{Plan, Progress, Stage};
 use coterie_executor::{CommandError, CommandResult, consensus};
 
 /// Name of the file which shows that a standalone server was promoted. A cluster has an entry without a plan instead.

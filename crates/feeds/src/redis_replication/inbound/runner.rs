@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_executor::feeds::inbound::{Ending, LinkProgress, Plan, Stage};
 use coterie_executor::node::Node;
-use coterie_executor::node::following::{Ending, LinkProgress, Plan, Stage};
 use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};

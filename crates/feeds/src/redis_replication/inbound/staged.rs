@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;

@@ -1,7 +1,7 @@
 //! Reads the stream of a master: its commands with their databases, and the offset up to which they are whole. No I/O.
 
 use bytes::{Buf, BytesMut};
-use coterie_executor::node::feed::Module;
+use coterie_executor::feeds::outbound::Module;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Limits, OwnedRequest, Scanner};
 use coterie_rdb::BYTES_MAX;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use coterie_executor::feeds::inbound::{LinkState, lag_bytes};
 use coterie_executor::node::Node;
-use coterie_executor::node::following::{LinkState, lag_bytes};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 

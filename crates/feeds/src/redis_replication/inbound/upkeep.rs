@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_base::clock::now_ns;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::inbound::{Plan, Progress};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::following::{Plan, Progress};
 use coterie_executor::{CommandError, CommandResult, Control, consensus, forward};
 use coterie_protocol::OwnedRequest;
 use tokio::time::{sleep, timeout};

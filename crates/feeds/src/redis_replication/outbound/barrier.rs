@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_executor::CommandError;
+use coterie_executor::clients::pause::PauseMode;
+use coterie_executor::feeds::outbound::{Feed, Module, Replica};
 use coterie_executor::node::Node;
-use coterie_executor::node::feed::{Feed, Module, Replica};
-use coterie_executor::node::pause::PauseMode;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leaders;

@@ -6,9 +6,9 @@ use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_engine::backup::SNAPSHOT_FAILED;
-use coterie_executor::node::feed::{Begun, Module};
+use coterie_executor::feeds::outbound::{Begun, Module};
 use coterie_rdb::export::{Envelope, Format, Tally};
 use coterie_rdb::requirement::{Requirement, STREAM};
 use coterie_rdb::tap::AmbiguousStreams;

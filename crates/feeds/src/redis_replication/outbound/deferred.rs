@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_executor::node::feed::{Writer, take_argument};
+use coterie_executor::feeds::outbound::{Writer, take_argument};
 use coterie_protocol::DatabaseId;
 use coterie_rdb::module_type;
-use coterie_store::tap::Told;
+use coterie_store::partition::tap::Told;
 
 /// Number of polls, each a millisecond or more apart, in which the other parts of a distributed transaction are expected.
 const RECENT_POLLS: u32 = 8192;
@@ -121,7 +121,7 @@ impl Deferred {
 
 #[cfg(test)]
 mod tests {
-    use coterie_store::tap::put_argument;
+    use coterie_store::partition::tap::put_argument;
 
     use super::*;
 

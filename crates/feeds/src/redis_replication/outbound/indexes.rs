@@ -1,7 +1,9 @@
 //! Turns the catalog of indexes, the lexicon and their changes into commands. Valkey takes those of the catalog, and Redis all.
 
-use coterie_executor::node::feed::{Audience, Chunk, Replica, Writer};
-use coterie_executor::node::indexes::{Catalog, IndexName, Lexicon, SearchMetadata, StoredIndex};
+use coterie_executor::feeds::outbound::{Audience, Chunk, Replica, Writer};
+use coterie_executor::metadata::indexes::{
+    Catalog, IndexName, Lexicon, SearchMetadata, StoredIndex,
+};
 use coterie_protocol::DatabaseId;
 use coterie_rdb::export::Format;
 

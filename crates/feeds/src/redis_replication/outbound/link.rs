@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_executor::clients::Client;
+use coterie_executor::feeds::outbound::{Begun, Feed, Replica, Wish};
 use coterie_executor::node::Node;
-use coterie_executor::node::clients::Client;
-use coterie_executor::node::feed::{Begun, Feed, Replica, Wish};
 use coterie_executor::session::replica::Wanted;
 use coterie_rdb::StreamFormat;
 use coterie_rdb::export::{Format, Tally};

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use coterie_executor::feeds::outbound::{
+    Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer,
+};
+use coterie_executor::metadata::indexes::SearchMetadata;
 use coterie_executor::node::Node;
-use coterie_executor::node::feed::{Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer};
-use coterie_executor::node::indexes::SearchMetadata;
 use coterie_lua::functions::Libraries;
 use coterie_rdb::export::Format;
 use tokio::sync::mpsc;

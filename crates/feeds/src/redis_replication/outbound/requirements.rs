@@ -2,7 +2,7 @@
 //!
 //! After that byte, Redis replaces its `dump.rdb`. A value that it can't load then makes it exit, at every later start too.
 
-use coterie_executor::node::feed::Module;
+use coterie_executor::feeds::outbound::Module;
 use coterie_executor::session::replica::Server;
 use coterie_rdb::export::Format;
 use coterie_rdb::requirement::{Requirement, STREAM};

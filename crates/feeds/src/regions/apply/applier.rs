@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
-use coterie_store::region::Token;
+use coterie_store::linearizable::region::Token;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::ApplyError;

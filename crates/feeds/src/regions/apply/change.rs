@@ -6,9 +6,9 @@ use coterie_base::databases::Databases;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 use coterie_store::Half;
 use coterie_store::effect::{Effect, Effects, encode_database};
-use coterie_store::intents::Intent;
-use coterie_store::intents::phase::Phase;
-use coterie_store::region::Name;
+use coterie_store::linearizable::intents::Intent;
+use coterie_store::linearizable::intents::phase::Phase;
+use coterie_store::linearizable::region::Name;
 use smallvec::SmallVec;
 
 use super::ApplyError;

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
+use coterie_executor::feeds::region::Role;
 use coterie_executor::forward::leaders::{Carrier, LeaderCall};
 use coterie_executor::node::Node;
-use coterie_executor::node::region::Role;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{OwnedRequest, PartitionId};
-use coterie_store::intents::phase::committed;
-use coterie_store::region::{Access, Token};
+use coterie_store::linearizable::intents::phase::committed;
+use coterie_store::linearizable::region::{Access, Token};
 
 use super::ApplyError;
 use super::leaders::{FIRST, Leaders, merging};

@@ -1,15 +1,15 @@
 //! Executes the messages for a standby's partitions, under their locks.
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
 use coterie_store::Half;
 use coterie_store::effect::{Effect, Effects};
-use coterie_store::intents::Intent;
-use coterie_store::intents::phase::{Evidence, Phase};
-use coterie_store::region::{Access, Mark, Name, Token};
+use coterie_store::linearizable::intents::Intent;
+use coterie_store::linearizable::intents::phase::{Evidence, Phase};
+use coterie_store::linearizable::region::{Access, Mark, Name, Token};
 use serde::Serialize;
 
 use super::fencing::needs_copy;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, encode};
+use coterie_executor::cluster::ClusterView;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
 use coterie_protocol::{DatabaseId, NodeId};
 use coterie_replication::peers::Peer;
-use coterie_store::region::Token;
+use coterie_store::linearizable::region::Token;
 use tokio::time::sleep;
 
 use super::fencing::{Progress, progress};

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use coterie_protocol::PartitionId;
-use coterie_store::intents::phase::Phase;
-use coterie_store::region::{Mark, Token};
+use coterie_store::linearizable::intents::phase::Phase;
+use coterie_store::linearizable::region::{Mark, Token};
 use serde::{Deserialize, Serialize, Serializer};
 
 /// The command for [`Message::Read`].

@@ -7,7 +7,7 @@ use coterie_base::databases::Databases;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
-use coterie_store::region::Token;
+use coterie_store::linearizable::region::Token;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

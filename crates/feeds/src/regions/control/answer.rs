@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::region::Link;
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::region::Link;
 use coterie_executor::{CommandError, upgrade};
 
 use super::message::{Answer, Question, Sender, Shape, VERSION, decode};

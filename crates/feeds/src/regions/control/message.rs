@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use coterie_config::Address;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::ports::PortKind;
+use coterie_executor::feeds::region::transitions::Report;
+use coterie_executor::feeds::region::{Link, Region};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::endpoints::Endpoints;
-use coterie_executor::node::ports::PortKind;
-use coterie_executor::node::region::transitions::Report;
-use coterie_executor::node::region::{Link, Region};
 use coterie_executor::upgrade::{self, Progress};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

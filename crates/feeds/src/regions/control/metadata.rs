@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_cluster::topology::Policy;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::metadata::indexes::{Catalog, Lexicon};
 use coterie_executor::node::Node;
-use coterie_executor::node::indexes::{Catalog, Lexicon};
 use coterie_protocol::DatabaseId;
 use serde::{Deserialize, Deserializer, Serialize};
 use sha2::{Digest, Sha256};

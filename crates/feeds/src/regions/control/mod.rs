@@ -1,6 +1,6 @@
 //! Links two regions and changes their roles. `docs/internals/regions.md` has the rules.
 //!
-//! [`transitions`](coterie_executor::node::region::transitions) decides and [`storage`] records. An operator's [`operations`] and each node's [`upkeep`] send
+//! [`transitions`](coterie_executor::feeds::region::transitions) decides and [`storage`] records. An operator's [`operations`] and each node's [`upkeep`] send
 //! [`message`]s to the [`peer`], which has [`answer`] respond to them.
 
 pub mod answer;
@@ -23,8 +23,8 @@ use coterie_protocol::OwnedRequest;
 
 use super::apply::ApplyError;
 use crate::redis_replication::inbound::trouble::Trouble;
-pub use coterie_executor::node::region::transitions::Refusal;
-pub(crate) use coterie_executor::node::region::transitions::Step;
+pub use coterie_executor::feeds::region::transitions::Refusal;
+pub(crate) use coterie_executor::feeds::region::transitions::Step;
 pub use roles::catch_up;
 pub(crate) use storage::change;
 

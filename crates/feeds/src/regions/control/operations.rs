@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_config::Address;
+use coterie_executor::feeds::region::{Region, Role};
 use coterie_executor::node::Node;
-use coterie_executor::node::region::{Region, Role};
 use coterie_executor::upgrade;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
 use coterie_config::Address;
+use coterie_executor::feeds::region::Region;
 use coterie_executor::node::Node;
-use coterie_executor::node::region::Region;
 use coterie_protocol::remote::Reply;
 
 use super::message::{Answer, Question, Sender, VERSION, decode};

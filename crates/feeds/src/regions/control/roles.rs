@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::feeds::region::{Fork, Region, Role};
 use coterie_executor::node::Node;
-use coterie_executor::node::region::{Fork, Region, Role};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::message::Sender;

@@ -7,9 +7,9 @@ use coterie_cluster::topology::{joins_others, region};
 use coterie_config::Config;
 use coterie_executor::admission::region::unblock_writers;
 use coterie_executor::consensus;
+use coterie_executor::feeds::region::{Region, Role};
+use coterie_executor::metadata::agreed_value::{AgreedValue, Importance};
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed_value::{AgreedValue, Importance};
-use coterie_executor::node::region::{Region, Role};
 
 use super::{ControlError, Step, users};
 

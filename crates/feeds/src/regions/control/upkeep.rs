@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::region::{Region, Role};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::region::{Region, Role};
 use coterie_executor::upgrade;
 use tokio::time::{Instant, sleep};
 

@@ -7,9 +7,9 @@ use std::{fs, io};
 use coterie_config::acl::file::{Users, parse};
 use coterie_config::acl::{DEFAULT_USER, User};
 use coterie_config::replace_file;
+use coterie_executor::feeds::region::Role;
+use coterie_executor::metadata::agreed_value::remove_file;
 use coterie_executor::node::Node;
-use coterie_executor::node::agreed_value::remove_file;
-use coterie_executor::node::region::Role;
 
 pub(super) const FILE: &str = "region-users";
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use coterie_base::seams::select;
+use coterie_base::test_hooks::select;
 use coterie_executor::admission::region::check_primary;
+use coterie_executor::feeds::region::{Region, Role};
 use coterie_executor::node::Node;
-use coterie_executor::node::region::{Region, Role};
 use tokio::time::sleep;
 
 use super::message::Question;

@@ -15,7 +15,7 @@ pub use restored::note_restored;
 pub use runner::run;
 
 use coterie_base::cluster_version::ClusterVersion;
-use coterie_executor::node::region::Region;
+use coterie_executor::feeds::region::Region;
 
 use super::apply::ApplyError;
 use super::rewind::SaveError;

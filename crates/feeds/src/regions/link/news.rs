@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_executor::feeds::region_link::LinkStatus;
 use coterie_executor::node::Node;
-use coterie_executor::node::region_link::LinkStatus;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred, forward};
 use coterie_protocol::OwnedRequest;
 use futures_util::StreamExt;

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use coterie_base::seams::plant;
+use coterie_base::test_hooks::plant;
 use coterie_executor::node::Node;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep_until};

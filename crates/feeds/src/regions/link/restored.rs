@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_executor::node::Node;
 

@@ -4,14 +4,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::feeds::region::{Region, Role};
 use coterie_executor::forward::time_limit::tolerance;
 use coterie_executor::node::Node;
-use coterie_executor::node::region::{Region, Role};
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;
-use coterie_replication::ordered::Leader;
+use coterie_replication::linearizable::Leader;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::receiver::{Transport, follow};

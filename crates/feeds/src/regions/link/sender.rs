@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::aside::aside;
-use coterie_base::seams::plant;
+use coterie_base::offload::aside;
+use coterie_base::test_hooks::plant;
+use coterie_executor::feeds::region::Role;
+use coterie_executor::feeds::region_link::HeardBarrier;
 use coterie_executor::node::Node;
-use coterie_executor::node::region::Role;
-use coterie_executor::node::region_link::HeardBarrier;
 use coterie_executor::upgrade;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};

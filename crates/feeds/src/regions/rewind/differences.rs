@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
-use coterie_store::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 use coterie_store::effect::Effects;
+use coterie_store::linearizable::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 
 use super::counted;
 use crate::changes::{Batch, ChangesError, Cursor, Item};

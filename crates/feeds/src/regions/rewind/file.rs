@@ -34,7 +34,7 @@ impl EventFile {
         // The thread of a cancelled attempt may still use its name.
         let temporary = folder.join(format!(
             "{:x}.{UNFINISHED}",
-            coterie_base::seams::random_range(0..u64::MAX)
+            coterie_base::test_hooks::random_range(0..u64::MAX)
         ));
         Ok(EventFile {
             directory: directory.to_owned(),

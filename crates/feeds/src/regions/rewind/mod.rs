@@ -10,7 +10,7 @@ mod unsent;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_executor::node::Node;
 
 use crate::changes::{ChangesError, Copied, Cursor, Scope, Start, Subscription};

@@ -4,10 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
+use coterie_executor::cluster::ClusterView;
+use coterie_executor::feeds::region::{Fork, Region};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::ClusterView;
-use coterie_executor::node::region::{Fork, Region};
 use coterie_protocol::watch::{Event, EventType};
 
 use super::differences::Differences;

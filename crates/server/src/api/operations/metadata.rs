@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use coterie_executor::cluster::endpoints::Endpoints;
+use coterie_executor::cluster::leads::leads;
+use coterie_executor::cluster::{ClusterView, Liveness};
 use coterie_executor::node::Node;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness};
-use coterie_executor::node::endpoints::Endpoints;
-use coterie_executor::node::leads::leads;
 use coterie_executor::readiness;
 use coterie_protocol::NodeId;
 

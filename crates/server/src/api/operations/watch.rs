@@ -1,6 +1,6 @@
 //! A watch as a stream of encoded pages. It advances only while the client reads.
 
-use coterie_executor::node::clients::Charge;
+use coterie_executor::clients::Charge;
 use coterie_feeds::changes::Keys;
 use coterie_feeds::changes::watch::{COMMAND, HEARTBEAT, Selection, Watcher, admit_key};
 use coterie_protocol::OwnedRequest;

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::aside::aside;
+use coterie_base::offload::aside;
 use coterie_cluster::topology::Policy;
-use coterie_executor::node::cluster_view::{ClusterView, Liveness, Slots};
-use coterie_executor::node::key_count::count_keys;
-use coterie_executor::node::leads::leads;
+use coterie_executor::cluster::leads::leads;
+use coterie_executor::cluster::{ClusterView, Liveness, Slots};
 use coterie_executor::node::{Node, Phase};
 use coterie_executor::readiness::obstacles;
+use coterie_executor::telemetry::key_count::count_keys;
 use hyper::StatusCode;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coterie_executor::clients::{Charge, Client};
 use coterie_executor::execute_one;
-use coterie_executor::node::clients::{Charge, Client};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::frame::next_token;
 use coterie_protocol::internal::delivery::Fence;

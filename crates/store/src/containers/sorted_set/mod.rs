@@ -13,8 +13,8 @@ use coterie_base::allocator::defragment::Defragment;
 use super::chunked::Chunked;
 use super::numbered::Numbered;
 use super::score_index::{Bound, Entries, Members, ScoreIndex};
-use crate::prefetch::Burst;
-use crate::table::{Hashed, Table, position};
+use crate::containers::prefetch::Burst;
+use crate::containers::table::{Hashed, Table, position};
 
 /// Steps of compaction with each removal: more than it takes to keep up with removals.
 const COMPACTION_STEPS: usize = 12;

@@ -9,7 +9,7 @@ use coterie_protocol::DatabaseId;
 use coterie_rdb::export::Tally;
 use coterie_rdb::requirement::Requirement;
 use coterie_rdb::tap::FileEncoder;
-use coterie_store::tap::KeyEncoder;
+use coterie_store::partition::tap::KeyEncoder;
 use coterie_store::{Entry, Store};
 
 /// An encoder that notes the arrays that the file lacks.

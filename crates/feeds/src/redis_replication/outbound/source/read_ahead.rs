@@ -7,12 +7,12 @@ use std::fmt::Display;
 use std::sync::Weak;
 use std::time::Duration;
 
-use coterie_base::aside::try_aside;
+use coterie_base::offload::try_aside;
 use coterie_engine::Engine;
 use coterie_engine::spool::Spool;
 use coterie_executor::node::Node;
-use coterie_store::reader::snapshots_exceed_share;
-use coterie_store::tap::Broken;
+use coterie_store::partition::reader::snapshots_exceed_share;
+use coterie_store::partition::tap::Broken;
 
 use super::walk::Walk;
 use super::{Answer, SourceError};

@@ -11,7 +11,7 @@ use coterie_protocol::PartitionId;
 use coterie_rdb::cold::{ColdKeys, Output};
 use coterie_rdb::export::Tally;
 use coterie_rdb::requirement::Requirement;
-use coterie_store::tap::{Broken, LoadError, Snapshot};
+use coterie_store::partition::tap::{Broken, LoadError, Snapshot};
 
 use super::arrays::{Encoder, HeldArrays};
 use super::read_ahead::ReadAhead;

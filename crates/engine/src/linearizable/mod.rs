@@ -1,0 +1,389 @@
+//! Ordered partitions in the log: terms, and what is known of copies. `coterie-order` has the rules.
+//!
+//! The leader's changes are [`EFFECTS`] records, like those of a single node. The other records of an ordered partition
+//! (`records.rs`) have a version of their own, so that recovery knows which of them a checkpoint has.
+
+pub(crate) mod appliers;
+pub(crate) mod backlog;
+pub mod deferred;
+pub(crate) mod discarded;
+pub(crate) mod followed;
+pub(crate) mod followed_batch;
+pub(crate) mod group;
+#[cfg(test)]
+pub(crate) mod group_tests;
+pub mod history;
+pub(crate) mod modes;
+#[cfg(test)]
+pub(crate) mod modes_tests;
+pub(crate) mod moved;
+pub(crate) mod old_copies;
+pub(crate) mod past;
+pub(crate) mod prior_votes;
+pub mod repair;
+pub mod resync;
+pub mod salvage;
+pub(crate) mod snapshot_transfer;
+
+use std::sync::atomic::Ordering;
+
+use coterie_disk::wal::{LogOffset, Loss, RecordHeader};
+use coterie_order::{Outdated, PartitionCopy, Position, Standing, State, Term};
+use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
+use coterie_store::{PartitionGuard, Store};
+
+use crate::Engine;
+use crate::records::modes::Modes;
+use crate::records::payloads::{StartBody, encode_copy};
+use crate::records::{COPY, JOINED, START};
+
+/// Position, before the first term, of copies of which replicas have merged everything so far.
+const MERGED: LogOffset = LogOffset::new(0, 1);
+
+impl Engine {
+    /// Makes every partition an ordered one, with the data that is there. If the node comes back to its cluster, an earlier
+    /// version has written what is no ordered one yet: replicas merge that until the leader changes it over. Or a repair has
+    /// given up all that was known of the copy.
+    pub fn set_ordered(&self, is_back: bool) {
+        let repair = self
+            .log
+            .loss()
+            .filter(|loss| is_back && loss.includes_synced());
+        self.order_the_rest(is_back && repair.is_none(), repair);
+    }
+
+    /// Before [`Engine::set_ordered`], on a member that no version before leaders has run: a partition that is not ordered has
+    /// lost the record of that in a crash, and perhaps changes behind it (R11).
+    pub fn resume_ordered(&self) {
+        coterie_base::test_hooks::plant!(TakesCrashForOldVersion, return);
+        self.order_the_rest(false, self.log.loss().or(Some(Loss::Reboot)));
+    }
+
+    fn order_the_rest(&self, was_merged: bool, loss: Option<Loss>) {
+        for id in self.store.ids() {
+            let mut guard = self.store.lock(id);
+            if guard.is_ordered() {
+                continue;
+            }
+            self.flush_expiries(&mut guard);
+            if was_merged {
+                guard.merge_all_if_untold();
+            }
+            // Not the same history as that of a copy that has always been empty.
+            let end = if guard.has_keys() {
+                self.log.appended()
+            } else if !guard.merged().is_empty() {
+                MERGED
+            } else {
+                LogOffset::ZERO
+            };
+            let position = Position::new(Term::ZERO, end);
+            let copy = PartitionCopy::restored(Term::ZERO, position, State::Apart, false);
+            guard.change_copy(|own| *own = copy);
+            if let Some(loss) = loss {
+                guard.change_copy(|copy| own_up(copy, loss));
+            }
+            if !guard.merged().is_empty() {
+                let modes = Modes {
+                    is_good: true,
+                    merged: guard.merged().clone(),
+                    ..Modes::default()
+                };
+                self.log_modes(&mut guard, &modes);
+            }
+            self.log_copy(&mut guard);
+        }
+    }
+
+    /// Makes this a server of its own again, the last one of a cluster that has shrunk.
+    pub fn go_alone(&self) {
+        let (mut intents, mut was_member) = (Vec::new(), false);
+        for id in self.store.ids() {
+            let mut guard = self.store.lock(id);
+            if guard.is_ordered() || !guard.merged().is_empty() {
+                intents.extend(guard.intents_mut().map(std::mem::take));
+                guard.go_alone();
+                was_member = true;
+                self.log_ordered(&mut guard, COPY, &[]);
+            }
+        }
+        if was_member {
+            self.restart_history();
+        }
+        self.conclude_alone(&intents);
+    }
+
+    /// Makes a copy electable if it was being filled when its cluster was recovered.
+    pub fn abandon_filling(&self, partition: PartitionId, own: Actor) {
+        let mut guard = self.store.lock(partition);
+        if guard
+            .copy()
+            .is_some_and(|copy| copy.standing().filling.is_some())
+        {
+            guard.change_copy(|copy| copy.abandon_filling(own));
+            self.log_copy(&mut guard);
+        }
+    }
+
+    /// Drops a copy that a recovered cluster does not use, and its vote: the terms there may be lower.
+    pub fn reset_copy(&self, partition: PartitionId) {
+        self.forget(partition, Epoch(u64::MAX));
+        let mut guard = self.store.lock(partition);
+        if guard.is_ordered() {
+            guard.change_copy(|copy| *copy = PartitionCopy::default());
+            self.log_copy(&mut guard);
+        }
+    }
+
+    /// Notes that all other nodes have followed the log up to there.
+    pub fn set_everywhere(&self, offset: LogOffset) {
+        self.everywhere.store(offset.to_u64(), Ordering::Relaxed);
+    }
+
+    /// Returns up to where all other nodes have followed the log.
+    pub fn everywhere(&self) -> LogOffset {
+        LogOffset::from_u64(self.everywhere.load(Ordering::Relaxed))
+    }
+
+    /// Returns what is known of the copy of a partition. Its position may lack the change of a long command that is ending.
+    pub fn copy_of(&self, partition: PartitionId) -> PartitionCopy {
+        loop {
+            if let Some(copy) = self.try_copy_of(partition) {
+                return copy;
+            }
+        }
+    }
+
+    /// The same, unless the partition stays locked.
+    pub fn try_copy_of(&self, partition: PartitionId) -> Option<PartitionCopy> {
+        let stored = || {
+            Some(
+                self.store
+                    .lock_briefly(partition)?
+                    .copy()
+                    .cloned()
+                    .unwrap_or_default(),
+            )
+        };
+        self.backlogs.copy_of(partition).or_else(stored)
+    }
+
+    pub(crate) fn log_copy(&self, guard: &mut PartitionGuard<'_>) -> LogOffset {
+        let mut payload = Vec::new();
+        if let Some(copy) = guard.copy() {
+            encode_copy(copy, &mut payload);
+        }
+        let end = self.log_ordered(guard, COPY, &payload);
+        guard.index_logged_state();
+        guard.index_position(end);
+        end
+    }
+
+    pub(crate) fn log_ordered(
+        &self,
+        guard: &mut PartitionGuard<'_>,
+        kind: u8,
+        payload: &[u8],
+    ) -> LogOffset {
+        if matches!(kind, COPY | JOINED) {
+            self.note_standing(guard);
+        }
+        self.log.append(next_header(guard, kind), payload)
+    }
+
+    /// Promises to take in nothing of earlier terms. Returns what to tell of the copy, and the end of the log that must be on
+    /// the disk before.
+    ///
+    /// # Errors
+    /// A later term was promised already.
+    pub fn promise(
+        &self,
+        partition: PartitionId,
+        term: Term,
+    ) -> Result<(Standing, LogOffset), Outdated> {
+        self.leave_group(partition, term);
+        let mut guard = self.store.lock(partition);
+        self.tell_time(&mut guard);
+        let standing = guard.change_copy(|copy| copy.promise(term))?;
+        coterie_base::test_hooks::plant!(UnsyncedPromise, {
+            self.log_copy(&mut guard);
+            return Ok((standing, LogOffset::ZERO));
+        });
+        Ok((standing, self.log_copy(&mut guard)))
+    }
+
+    /// Begins to lead a partition in a term that a majority has promised, from the position that the own promise told. Returns
+    /// the end of the record with which it starts; `None` if another term was promised since, the copy has gone, or the node has
+    /// a new actor. Others lack the changes `behind` these offsets: they are told again from the first on from which they are
+    /// kept.
+    pub fn lead(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        after: Position,
+        behind: &[LogOffset],
+    ) -> Option<LogOffset> {
+        let mut guard = self.store.lock(partition);
+        let start = start_of(&self.store, &guard, term, after, behind)?;
+        let mut payload = Vec::new();
+        start.encode(&mut payload);
+        let end = self.log_ordered(&mut guard, START, &payload);
+        guard.change_copy(|copy| copy.lead(Position::new(term, end)));
+        self.note_standing(&guard);
+        Some(end)
+    }
+
+    /// Stops leading a partition. Returns the term in which it led.
+    pub fn step_down(&self, partition: PartitionId) -> Option<Term> {
+        let mut guard = self.store.lock(partition);
+        let led = guard
+            .copy()
+            .filter(|copy| copy.leads())
+            .map(PartitionCopy::promised);
+        if led.is_some() {
+            self.tell_time(&mut guard);
+            guard.change_copy(PartitionCopy::step_down);
+        }
+        led
+    }
+
+    /// Records that changes may be missing that were acknowledged (R11).
+    pub(crate) fn set_short(&self, loss: Loss) {
+        coterie_base::test_hooks::plant!(HidesLostTail, return);
+        for id in self.store.ids() {
+            let mut guard = self.store.lock(id);
+            if guard.is_ordered() {
+                guard.change_copy(|copy| own_up(copy, loss));
+                self.log_copy(&mut guard);
+            }
+        }
+    }
+
+    /// Records that the leader of a term, which goes on, has sent everything again that this node may have lost (R11).
+    pub fn caught_up(&self, partition: PartitionId, term: Term) {
+        let mut guard = self.store.lock(partition);
+        let is_short =
+            |copy: &PartitionCopy| copy.is_short() && copy.is_in_step() && copy.promised() == term;
+        if guard.copy().is_some_and(is_short) {
+            guard.change_copy(PartitionCopy::caught_up);
+            self.log_copy(&mut guard);
+        }
+    }
+
+    /// Records that changes of an actor were missed.
+    pub fn miss_changes_of(&self, actor: Actor) {
+        for id in self.store.ids() {
+            let mut guard = self.store.lock(id);
+            let follows =
+                |copy: &PartitionCopy| copy.is_in_step() && copy.promised().leader() == actor;
+            if guard.copy().is_some_and(follows) {
+                guard.change_copy(PartitionCopy::miss);
+                self.log_copy(&mut guard);
+            }
+        }
+    }
+
+    pub(crate) fn free(&self, mut guard: PartitionGuard<'_>) {
+        if guard.has_garbage() {
+            let garbage = guard.take_garbage();
+            drop(guard);
+            self.reclaimer.free(garbage);
+        }
+    }
+
+    /// Notes that the copy of a partition was emptied. Its promise stays.
+    pub(crate) fn emptied(&self, guard: &mut PartitionGuard<'_>) {
+        let Some(promised) = guard.copy().map(PartitionCopy::promised) else {
+            return;
+        };
+        let empty = PartitionCopy::restored(promised, Position::ZERO, State::Apart, false);
+        guard.change_copy(|copy| *copy = empty);
+        guard.intents_mut().map(std::mem::take);
+        self.log_copy(guard);
+        self.store.departed().note_discarded(guard.id());
+    }
+
+    /// Notes the keys of the changes from just before [they were tracked](Engine::track_written_keys). Locks each partition.
+    pub fn recall_written_keys(&self) {
+        let partitions = self.store.layout().count().into();
+        for id in self.store.ids() {
+            self.store.lock(id).recall_written_keys(partitions);
+        }
+    }
+
+    /// Notes a change that this node has logged as a partition's leader, and keeps its effects for replicas that lack it.
+    /// Without them, the gap makes the next change drop those before.
+    #[inline]
+    pub(crate) fn wrote(
+        &self,
+        guard: &mut PartitionGuard<'_>,
+        header: RecordHeader,
+        end: LogOffset,
+        effects: Option<&[u8]>,
+    ) {
+        let before = guard.change_copy(|copy| {
+            let before = copy.position();
+            copy.wrote(end);
+            before
+        });
+        if let Some(effects) = effects {
+            if self.tracks_written_keys() {
+                guard.note_written_keys(before, effects, self.store.layout().count().into());
+            }
+            guard.keep_change(
+                before,
+                (end, header.version, header.database),
+                effects,
+                self.everywhere(),
+            );
+        }
+    }
+}
+
+fn own_up(copy: &mut PartitionCopy, loss: Loss) {
+    match loss {
+        Loss::Reboot => copy.set_short(),
+        Loss::Copy => copy.set_rolled_back(),
+        Loss::Repair => copy.set_damaged(),
+    }
+}
+
+/// Returns the header of a record about a partition's replica, which takes the next version.
+pub(crate) fn next_header(guard: &mut PartitionGuard<'_>, kind: u8) -> RecordHeader {
+    RecordHeader {
+        version: guard.adopt(Version::ZERO),
+        partition: guard.id(),
+        database: DatabaseId::DEFAULT,
+        kind,
+    }
+}
+
+/// Returns the start of a term, for the arguments of [`Engine::lead`].
+pub(crate) fn start_of(
+    store: &Store,
+    guard: &PartitionGuard<'_>,
+    term: Term,
+    after: Position,
+    behind: &[LogOffset],
+) -> Option<StartBody> {
+    // Read under the lock: a renewal of the actor is either seen here, or finds the term and ends it.
+    if store.actor().is_some_and(|own| own != term.leader()) {
+        return None;
+    }
+    let copy = guard.copy()?;
+    let is_whole = !matches!(copy.state(), State::Filling(_)) && copy.position() == after;
+    if copy.promised() != term || copy.leads() || !is_whole {
+        return None;
+    }
+    let changes = |from: &LogOffset| {
+        let changes = guard.changes_since(Position::new(after.term, *from));
+        (!changes.is_empty()).then_some((*from, changes))
+    };
+    let (from, past) = behind.iter().find_map(changes).unwrap_or_default();
+    Some(StartBody {
+        term,
+        after,
+        past,
+        from,
+    })
+}

@@ -1,0 +1,242 @@
+//! Databases that change over between one order and merging, in the log.
+//!
+//! The leader of a partition decides when. Its record is one of the partition's changes, so copies that are in step change
+//! over at the same point, and have the same keys afterwards. A database that begins to have one order is closed first:
+//! each replica takes no more writes, and the leader merges what all of them have.
+
+use coterie_base::databases::Databases;
+use coterie_disk::wal::LogOffset;
+use coterie_order::{PartitionCopy, Position, Term};
+use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_store::{Half, PartitionGuard};
+
+use crate::Engine;
+use crate::records::modes::{Modes, replay_modes};
+use crate::records::{CHANGED_OVER, MODES, Problem};
+
+impl Engine {
+    /// Returns how a database is kept in a partition, and whether it takes no writes at the moment.
+    #[inline]
+    pub fn half_of(&self, partition: PartitionId, database: DatabaseId) -> (Half, bool) {
+        if !self.store.is_merging() {
+            return (Half::Ordered, false);
+        }
+        let guard = self.store.lock(partition);
+        (guard.half_of(database), guard.closed().contains(database))
+    }
+
+    /// Returns the databases that replicas merge in a partition, and those of them that take no writes at the moment.
+    pub fn modes_in(&self, partition: PartitionId) -> (Databases, Databases) {
+        if !self.store.is_merging() {
+            return Default::default();
+        }
+        let guard = self.store.lock(partition);
+        (guard.merged().clone(), guard.closed())
+    }
+
+    /// Returns whether replicas merge any database in a partition.
+    pub fn is_merging(&self, partition: PartitionId) -> bool {
+        self.store.is_merging() && !self.store.lock(partition).merged().is_empty()
+    }
+
+    /// Returns whether a full disk keeps databases from beginning to merge.
+    pub fn lacks_room_to_merge(&self) -> bool {
+        self.log.has_room_failure() && !self.has_room_for_expiries()
+    }
+
+    /// Records which databases merge.
+    pub(crate) fn log_modes(&self, guard: &mut PartitionGuard<'_>, modes: &Modes) -> LogOffset {
+        let mut payload = Vec::new();
+        modes.encode(&mut payload);
+        self.log_ordered(guard, MODES, &payload)
+    }
+
+    /// Takes no more writes of these databases for the leader of a term, until they have one order or this is called again.
+    /// Returns whether that one still leads, as far as this node has promised.
+    pub fn close_databases(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        databases: Databases,
+    ) -> bool {
+        let mut guard = self.store.lock(partition);
+        if guard.copy().map(PartitionCopy::promised) != Some(term) {
+            return false;
+        }
+        if guard.closed() != databases {
+            guard.close(databases.clone());
+            let modes = Modes {
+                is_good: true,
+                merged: guard.merged().clone(),
+                closed: databases,
+                ..Modes::default()
+            };
+            self.log_modes(&mut guard, &modes);
+        }
+        true
+    }
+
+    /// Has exactly these databases merge from now on, as the leader in a term. Those that begin to merge take no writes before
+    /// this is called again, when a majority has the change. Returns the end of its record; `None` if another node leads,
+    /// a distributed transaction has to end first, the log has no room, or a collection on disk is unreadable.
+    pub fn change_over(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        merged: Databases,
+    ) -> Option<LogOffset> {
+        let _loaded = self.load_collections(partition, &merged)?;
+        let mut guard = self.store.lock(partition);
+        let leads = |copy: &PartitionCopy| copy.leads() && copy.promised() == term;
+        if !guard.copy().is_some_and(leads) {
+            return None;
+        }
+        let ordered = guard.merged().without(&merged);
+        let closed = merged.without(guard.merged());
+        // Distributed transactions need a leader to end. No new ones begin in these databases.
+        if guard
+            .intents_mut()?
+            .all
+            .values()
+            .any(|it| it.databases().any(|id| closed.contains(id)))
+        {
+            return None;
+        }
+        // Only databases that begin to merge need that time. Others must open again even on a full disk, to take deletions.
+        if !self.expire_until_now(&mut guard) && !closed.is_empty() {
+            return None;
+        }
+        guard.show(Half::Merging);
+        let latest = guard.version();
+        guard.show(Half::Ordered);
+        // Later than all that was merged.
+        let at = guard.adopt(latest.successor());
+        let time_ms = self.clock_behind(at.millis(), at.millis());
+        let expired_by = time_ms.unwrap_or(at.millis());
+        guard.show(Half::Merging);
+        let digests = ordered.iter();
+        let digests = digests.map(|database| (database, guard.digest_of(database, expired_by)));
+        let digests = digests.collect();
+        guard.show(Half::Ordered);
+        self.expire_before_switch(&mut guard, expired_by);
+        let modes = Modes {
+            is_good: true,
+            at,
+            time_ms,
+            merged,
+            closed,
+            digests,
+        };
+        let mut payload = Vec::new();
+        modes.encode(&mut payload);
+        let end = self.log_ordered(&mut guard, CHANGED_OVER, &payload);
+        guard.change_copy(|copy| copy.wrote(end));
+        replay_modes(&mut guard, modes);
+        self.free(guard);
+        Some(end)
+    }
+
+    /// Takes in that the leader has changed databases over, in a record that ends there in its log. Returns the end of the
+    /// record in the own log; `None` if the copy is not in step, or has the change already.
+    pub fn follow_modes(
+        &self,
+        from: Actor,
+        (end, version): (LogOffset, Version),
+        partition: PartitionId,
+        body: &[u8],
+    ) -> Result<Option<LogOffset>, Problem> {
+        let modes = Modes::decode(body).ok_or(Problem::Block)?;
+        let loaded = self.load_collections(partition, &modes.merged);
+        let mut guard = self.store.lock(partition);
+        let is_next = |copy: &PartitionCopy| copy.would_take(from, end);
+        if !guard.copy().is_some_and(is_next) {
+            return Ok(None);
+        }
+        guard.show(Half::Merging);
+        let mut told = modes.digests.iter();
+        let is_same = told.all(|(id, digest)| guard.digest_of(*id, modes.time()) == *digest);
+        guard.show(Half::Ordered);
+        if !is_same || loaded.is_none() {
+            // It stays as it is until the leader has filled it.
+            tracing::debug!(%partition, "eventually consistent databases differ from the leader's");
+            guard.change_copy(|copy| match copy.promised() {
+                term if term.is_grouped() => copy.fall_behind(Position::new(term, end)),
+                _ => copy.miss(),
+            });
+            self.log_copy(&mut guard);
+            return Ok(None);
+        }
+        guard.change_copy(|copy| copy.take(from, end));
+        guard.adopt(version);
+        self.expire_before_switch(&mut guard, modes.time());
+        Ok(Some(self.take_modes(guard, modes)))
+    }
+
+    /// Takes over from the leader which databases merge, without their keys: those come with the copy that is filled, or from
+    /// other replicas.
+    pub fn copy_modes(&self, partition: PartitionId, body: &[u8]) -> Result<LogOffset, Problem> {
+        let modes = Modes::decode(body).ok_or(Problem::Block)?;
+        let modes = Modes {
+            is_good: false,
+            ..modes
+        };
+        Ok(self.take_modes(self.store.lock(partition), modes))
+    }
+
+    fn take_modes(&self, mut guard: PartitionGuard<'_>, modes: Modes) -> LogOffset {
+        self.log_modes(&mut guard, &modes);
+        replay_modes(&mut guard, modes);
+        let own = self.log_copy(&mut guard);
+        self.free(guard);
+        own
+    }
+
+    /// Returns which databases merge, for a copy that is filled.
+    pub fn modes_of(&self, partition: PartitionId) -> Modes {
+        let guard = loop {
+            if let Some(guard) = self.store.lock_briefly(partition) {
+                break guard;
+            }
+        };
+        Modes {
+            is_good: false,
+            at: guard.version(),
+            merged: guard.merged().clone(),
+            closed: guard.closed(),
+            ..Modes::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn modes_round_trip(
+            (is_good, at, time_ms) in any::<(bool, u64, Option<u64>)>(),
+            databases in prop::collection::vec(any::<u16>(), 0..4),
+            digests in prop::collection::vec(any::<(u16, u64)>(), 0..4),
+        ) {
+            let modes = Modes {
+                is_good,
+                at: Version::from_bits(at),
+                time_ms,
+                merged: databases.iter().map(|number| DatabaseId(*number)).collect(),
+                closed: databases.first().map(|number| DatabaseId(*number)).into_iter().collect(),
+                digests: digests.iter().map(|(number, digest)| (DatabaseId(*number), *digest)).collect(),
+            };
+            let mut bytes = Vec::new();
+            modes.encode(&mut bytes);
+            prop_assert_eq!(Modes::decode(&bytes), Some(modes));
+        }
+
+        #[test]
+        fn fuzz_modes(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+            let _ = Modes::decode(&bytes);
+        }
+    }
+}

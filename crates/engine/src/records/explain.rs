@@ -1,0 +1,90 @@
+//! Takes the records of the log apart for `coterie-ctl wal dump`.
+
+use coterie_disk::wal::Record;
+use coterie_order::{Position, State};
+use coterie_protocol::Actor;
+
+use crate::StartBody;
+use crate::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of, sections};
+
+/// The decoded payload of a record.
+#[derive(Default)]
+pub struct Contents<'a> {
+    /// What the record says besides its effects; may be empty.
+    pub summary: String,
+    /// The actor of its first effect.
+    pub actor: Actor,
+    /// Its encoded effects.
+    pub effects: &'a [u8],
+    /// Its sections, each as a record with the offset of the whole.
+    pub sections: Vec<Record<'a>>,
+}
+
+/// Decodes a record; `None` if it is malformed, or its kind has no readable form.
+pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
+    let mut it = Contents::default();
+    if matches!(record.kind, SECTIONS | BATCH) {
+        it.sections = sections_of(record)?;
+        it.summary = format!("sections={}", it.sections.len());
+        return Some(it);
+    }
+    if record.kind == PRIOR_VOTES {
+        "prior-votes".clone_into(&mut it.summary);
+        return Some(it);
+    }
+    match Payload::decode(record.kind, record.database, record.payload).ok()? {
+        Payload::Followed(
+            Shipped {
+                origin,
+                end,
+                effects,
+            },
+            _,
+        ) => {
+            (it.summary, it.effects) = (format!("leader={origin} leader-end={end}"), effects);
+        }
+        Payload::Replayed(change) => {
+            it.summary = format!("replayed-to={}", text_of(change.position));
+            it.effects = change.effects;
+        }
+        Payload::Rewound(change) => {
+            it.summary = format!("rewound-to={}", text_of(change.position));
+            it.effects = change.effects;
+        }
+        Payload::Start(StartBody { term, after, .. }) => {
+            it.summary = format!("start term={term} after={}", text_of(after));
+        }
+        Payload::Copy(copy) | Payload::Joined(copy, _) => {
+            let state = match copy.state() {
+                State::Apart => "out-of-sync",
+                State::InStep => "in-sync",
+                State::Filling(_) => "resynchronizing",
+            };
+            let (vote, position) = (copy.promised(), text_of(copy.position()));
+            it.summary = format!("replica {state} vote={vote} position={position}");
+        }
+        _ => (it.actor, it.effects) = effects_of(record.kind, record.payload)?,
+    }
+    Some(it)
+}
+
+fn sections_of<'a>(record: &Record<'a>) -> Option<Vec<Record<'a>>> {
+    let records = sections::of(record).map(|section| {
+        let section = section
+            .ok()
+            .filter(|it| !matches!(it.kind, SECTIONS | BATCH))?;
+        Some(Record {
+            offset: record.offset,
+            version: section.version,
+            partition: section.partition,
+            database: section.database,
+            kind: section.kind,
+            payload: section.payload,
+        })
+    });
+    records.collect()
+}
+
+fn text_of(position: Position) -> String {
+    format!("{}@{}", position.term, position.end)
+}

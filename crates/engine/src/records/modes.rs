@@ -1,0 +1,100 @@
+//! The record that says which databases of a partition are eventually consistent.
+
+use coterie_base::databases::Databases;
+use coterie_disk::wal::Record;
+use coterie_protocol::{DatabaseId, Version};
+use coterie_store::{Carry, PartitionGuard};
+
+use super::MODES;
+
+const IS_GOOD: u8 = 1;
+
+const HAS_TIME: u8 = 2;
+
+/// Payload of a `MODES` record: flags `u8`, the leader's version `u64`, the time `u64` if that has its flag, the databases that
+/// merge and those of them that are closed as sets, then for each database that has one order from here on: its number `u16`, and a digest of what the
+/// leader has of it `u64`. Numbers are little-endian.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Modes {
+    /// Whether the keys of databases that change over are those of the leader.
+    pub is_good: bool,
+    /// When they change over. Their keys are older than that.
+    pub at: Version,
+    /// The time by which their keys expire, in Unix milliseconds; `None` if it is that of the version.
+    pub time_ms: Option<u64>,
+    /// Databases that replicas merge.
+    pub merged: Databases,
+    /// Those of them that take no more writes.
+    pub closed: Databases,
+    /// What the leader has of databases that no longer merge.
+    pub digests: Vec<(DatabaseId, u64)>,
+}
+
+impl Modes {
+    /// Appends it.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.push(if self.is_good { IS_GOOD } else { 0 } | self.time_ms.map_or(0, |_| HAS_TIME));
+        out.extend_from_slice(&self.at.to_bits().to_le_bytes());
+        out.extend(self.time_ms.into_iter().flat_map(u64::to_le_bytes));
+        self.merged.encode(out);
+        self.closed.encode(out);
+        for (database, digest) in &self.digests {
+            out.extend_from_slice(&database.0.to_le_bytes());
+            out.extend_from_slice(&digest.to_le_bytes());
+        }
+    }
+
+    /// Reads it; `None` if these bytes are none.
+    pub fn decode(bytes: &[u8]) -> Option<Modes> {
+        let (flags, rest) = bytes.split_first()?;
+        let (at, rest) = rest.split_first_chunk()?;
+        let (time_ms, rest) = match flags & HAS_TIME {
+            0 => (None, rest),
+            _ => rest
+                .split_first_chunk()
+                .map(|(time, rest)| (Some(u64::from_le_bytes(*time)), rest))?,
+        };
+        let (merged, rest) = Databases::decode(rest)?;
+        let (closed, rest) = Databases::decode(rest)?;
+        let digests = rest.chunks(10).map(|digest| {
+            let (database, digest) = digest.split_first_chunk()?;
+            let database = DatabaseId(u16::from_le_bytes(*database));
+            Some((database, u64::from_le_bytes(digest.try_into().ok()?)))
+        });
+        Some(Modes {
+            is_good: flags & IS_GOOD != 0,
+            time_ms,
+            at: Version::from_bits(u64::from_le_bytes(*at)),
+            merged,
+            closed,
+            digests: digests.collect::<Option<_>>()?,
+        })
+    }
+
+    /// Returns whether a record begins the full resynchronization of a partition that has merging databases.
+    pub fn are_copied_by(record: &Record<'_>) -> bool {
+        record.kind == MODES
+            && Modes::decode(record.payload).is_some_and(|it| !it.is_good && !it.merged.is_empty())
+    }
+
+    pub(crate) fn time(&self) -> u64 {
+        self.time_ms.unwrap_or(self.at.millis())
+    }
+
+    fn carry(&self) -> Carry {
+        match self.is_good {
+            true => Carry::As(self.at, self.time()),
+            false => Carry::Nothing(self.at),
+        }
+    }
+}
+
+/// Applies the payload of a [`MODES`] record.
+pub(crate) fn replay_modes(partition: &mut PartitionGuard<'_>, modes: Modes) {
+    if !modes.is_good {
+        partition.set_progress(None);
+    }
+    let carry = modes.carry();
+    partition.change_over(modes.merged, carry);
+    partition.close(modes.closed);
+}

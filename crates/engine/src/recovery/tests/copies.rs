@@ -1,0 +1,169 @@
+//! A copy of an ordered partition knows after a restart that it is short, and which requests were executed.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use coterie_disk::wal::LogOffset;
+use coterie_order::{Position, Term};
+use coterie_protocol::{Actor, DatabaseId};
+use coterie_store::Known;
+use coterie_store::effect::{Effect, Kind, OperationId, OperationKind};
+
+use super::{START_MS, moment, open, wait_for_room};
+use crate::eventual::tests::world::{Command, make};
+use crate::{Engine, Scope, StartBody};
+
+const KEY: &[u8] = b"key";
+const LEADER: Actor = Actor(1);
+const TERM: Term = Term::ZERO.next(LEADER);
+
+fn replica(directory: &Path, actor: Actor) -> Arc<Engine> {
+    let engine = open(directory);
+    engine.store().set_actor(actor);
+    engine.set_ordered(false);
+    engine
+}
+
+fn request(origin: u16, number: u64) -> OperationId {
+    OperationId {
+        origin: Actor(origin),
+        number,
+    }
+}
+
+/// Leads, and executes one request of an origin, then so many of another that the first is forgotten.
+fn execute_requests(leader: &Engine) {
+    let partition = leader.store().partition_of(KEY);
+    leader.promise(partition, TERM).unwrap();
+    leader.lead(partition, TERM, Position::ZERO, &[]).unwrap();
+    // Long keys fill the table for good, unlike long replies.
+    let (key, mut payload) = (format!("{{key}}{}", "k".repeat(48_000)), Vec::new());
+    let others = (1..=100).map(|number| request(3, number));
+    for id in std::iter::once(request(2, 7)).chain(others) {
+        wait_for_room(leader, 2 * key.len());
+        let mut transaction = leader.begin(Scope::Key(KEY), moment(START_MS), &mut payload);
+        make(&mut transaction, KEY, &Command::Set(1, 5, None), START_MS);
+        let effect = Effect::Operation {
+            key: key.as_bytes(),
+            id,
+            settled: 0,
+            kind: OperationKind::default(),
+            reply: b"r",
+        };
+        transaction.note_operation(DatabaseId::DEFAULT, &effect);
+        transaction.commit();
+    }
+    expect_requests(leader);
+}
+
+#[test]
+fn a_new_actor_does_not_lead_in_a_term_of_the_old_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = replica(directory.path(), LEADER);
+    let partition = engine.store().partition_of(KEY);
+    let lead = |term| {
+        engine.promise(partition, term).unwrap();
+        engine.store().set_actor(Actor(4));
+        engine.lead(partition, term, Position::ZERO, &[])
+    };
+    assert!(lead(TERM).is_none());
+    assert!(lead(TERM.next(Actor(4))).is_some());
+}
+
+fn expect_requests(engine: &Engine) {
+    let partition = engine.store().lock(engine.store().partition_of(KEY));
+    assert!(matches!(
+        partition.operation(request(3, 100)),
+        Known::Done(Some(_))
+    ));
+    assert_eq!(partition.operation(request(2, 7)), Known::Forgotten);
+    assert_eq!(partition.operation(request(2, 8)), Known::Unknown);
+}
+
+#[test]
+fn a_checkpoint_knows_which_requests_were_executed() {
+    let directory = tempfile::tempdir().unwrap();
+    let leader = replica(directory.path(), LEADER);
+    execute_requests(&leader);
+    leader
+        .checkpoint(leader.checkpoints().claim().unwrap())
+        .unwrap();
+    drop(leader);
+    expect_requests(&open(directory.path()));
+}
+
+#[test]
+fn a_filled_copy_knows_which_requests_were_executed() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let leader = replica(directories[0].path(), LEADER);
+    let copy = replica(directories[1].path(), Actor(2));
+    execute_requests(&leader);
+    let partition = leader.store().partition_of(KEY);
+    let last = (DatabaseId(super::DATABASES - 1), 0);
+    let piece = leader.next_piece(partition, TERM, last).unwrap();
+    let requests = piece.operations.unwrap();
+    copy.begin_filling(partition, TERM).unwrap();
+    wait_for_room(&copy, requests.len());
+    let change = (piece.version, partition, DatabaseId::DEFAULT);
+    copy.follow(
+        LEADER,
+        (piece.position.end, LogOffset::ZERO),
+        change,
+        &requests,
+        Some((TERM, &|_| true)),
+    )
+    .unwrap();
+    assert!(copy.end_filling(partition, piece.position));
+    expect_requests(&copy);
+    drop(copy);
+    expect_requests(&open(directories[1].path()));
+}
+
+#[test]
+fn a_start_that_is_sent_again_leaves_a_copy_short() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(replica(directory.path(), Actor(2)));
+    std::fs::write(directory.path().join("BOOT"), "another\n").unwrap();
+    std::fs::remove_file(directory.path().join("REACHED")).unwrap();
+    let copy = replica(directory.path(), Actor(2));
+    let partition = copy.store().partition_of(KEY);
+    let start = StartBody {
+        term: TERM,
+        after: Position::ZERO,
+        past: Vec::new(),
+        from: LogOffset::ZERO,
+    };
+    copy.join_term(partition, &start, LogOffset::new(1, 800))
+        .unwrap();
+    copy.caught_up(partition, TERM.next(LEADER));
+    assert!(copy.copy_of(partition).is_short());
+    copy.caught_up(partition, TERM);
+    assert!(!copy.copy_of(partition).is_short());
+}
+
+#[test]
+fn a_long_list_needs_a_long_command_only_after_an_interruption() {
+    let directory = tempfile::tempdir().unwrap();
+    let leader = replica(directory.path(), LEADER);
+    let (id, from) = (leader.store().partition_of(KEY), (DatabaseId::DEFAULT, 0));
+    leader.promise(id, TERM).unwrap();
+    leader.lead(id, TERM, Position::ZERO, &[]).unwrap();
+    for name in 1..=300u128 {
+        let effect = Effect::ElementSet {
+            kind: Kind::List,
+            key: KEY,
+            element: &(name << 16).to_be_bytes()[6..],
+            value: &[name as u8; 8000],
+        };
+        let mut guard = leader.store().lock(id);
+        let version = guard.version().successor();
+        guard.apply(from.0, &effect, version, &leader.access_at(START_MS));
+    }
+    assert!(leader.next_short_piece(id, TERM, from).is_ok());
+    let from_snapshot = leader.next_piece(id, TERM, from).unwrap().block;
+    leader.interruptions.add(KEY);
+    assert!(leader.next_piece(id, TERM, from).unwrap().block == from_snapshot);
+    assert!(leader.next_short_piece(id, TERM, from).is_err());
+    let (piece, deferred) = leader.next_long_piece(id, TERM, from)().unwrap();
+    assert!(piece.block.len() < 8000 && !deferred.is_empty());
+}

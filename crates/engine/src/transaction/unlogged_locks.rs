@@ -1,0 +1,57 @@
+//! Knows the partitions in which distributed transactions hold locks that no follower knows of (F6).
+
+use std::sync::atomic::Ordering::{Acquire, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use coterie_disk::wal::LogOffset;
+use coterie_protocol::{PartitionId, Partitions};
+
+use crate::Engine;
+
+pub(crate) struct UnloggedLocks {
+    /// Whether each partition may have some. It changes only under the partition's lock.
+    may_exist: Box<[AtomicBool]>,
+    /// The end of the log when a partition was last found to have none any more.
+    logged_until: AtomicU64,
+}
+
+impl UnloggedLocks {
+    pub fn new(partitions: Partitions) -> Self {
+        UnloggedLocks {
+            may_exist: partitions.iter().map(|_| false.into()).collect(),
+            logged_until: 0.into(),
+        }
+    }
+}
+
+impl Engine {
+    /// Notes that a partition, which must be locked, gets an active intent.
+    pub fn note_active_intent(&self, id: PartitionId) {
+        self.unlogged_locks.may_exist[id.index()].store(true, Release);
+    }
+
+    /// Returns the partitions that may have an active intent, in ascending order. The intents that the others have had are
+    /// dropped, or logged before the returned offset.
+    pub fn with_active_intents(&self) -> (Vec<PartitionId>, LogOffset) {
+        coterie_base::test_hooks::plant!(ReadsPastActiveIntents, return Default::default());
+        let locks = &self.unlogged_locks;
+        let has_one = |id: &PartitionId| {
+            let may_exist = &locks.may_exist[id.index()];
+            may_exist.load(Acquire)
+                && self.store.try_lock(*id).is_none_or(|mut partition| {
+                    let intents = partition.intents_mut();
+                    let exists = intents.is_some_and(|it| it.all.values().any(|it| it.is_active()));
+                    if !exists {
+                        (locks.logged_until).fetch_max(self.log.appended().to_u64(), Release);
+                        may_exist.store(false, Release);
+                    }
+                    exists
+                })
+        };
+        let partitions = Vec::from_iter(self.store.ids().filter(has_one));
+        (
+            partitions,
+            LogOffset::from_u64(locks.logged_until.load(Acquire)),
+        )
+    }
+}

@@ -1,0 +1,132 @@
+//! What replies wait for: marks that must have been reached before they may be told (I1).
+//!
+//! A write is one number: the end of its record in the coordinator's log. Every replica tells how far it has
+//! followed that log, so "W of these nodes have it" is a comparison, and because marks only grow, one condition
+//! covers all the writes of a pipeline to the same replicas.
+
+use coterie_disk::wal::{Log, LogOffset};
+use coterie_protocol::PartitionId;
+use smallvec::SmallVec;
+
+use crate::peers::lacking::Partitions;
+use crate::routes::quorum::Quorum;
+
+/// A quorum that must hold this node's log up to an offset.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Condition {
+    /// Who.
+    pub quorum: Quorum,
+    /// Up to where.
+    pub offset: LogOffset,
+    /// Partitions in which the changes have one order; none if replicas merge them.
+    pub partitions: Partitions,
+}
+
+/// What of the own log has to be safe.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Local {
+    /// As safe as the log is set to make it.
+    pub stored: Option<LogOffset>,
+    /// On the disk.
+    pub synced: Option<LogOffset>,
+}
+
+impl Local {
+    /// Whether that is nothing.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.stored.is_none() && self.synced.is_none()
+    }
+
+    /// Whether it is safe already.
+    pub fn is_reached(&self, log: &Log) -> bool {
+        self.stored
+            .is_none_or(|offset| log.acknowledged_when(offset))
+            && self.synced.is_none_or(|offset| log.durable() >= offset)
+    }
+
+    /// Waits until it is.
+    pub async fn reached(self, log: &Log) {
+        if let Some(offset) = self.stored {
+            log.wait_until_acknowledged(offset).await;
+        }
+        if let Some(offset) = self.synced {
+            log.wait_until_synced(offset).await;
+        }
+    }
+}
+
+/// What the replies of one connection wait for.
+#[derive(Clone, Default, Debug)]
+pub struct Barrier {
+    /// The own log.
+    local: Local,
+    /// Replicas.
+    conditions: SmallVec<Condition, 2>,
+}
+
+impl Barrier {
+    /// Whether there is nothing to wait for.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.local.is_empty() && self.conditions.is_empty()
+    }
+
+    /// Where the own log must be.
+    pub fn local(&self) -> Local {
+        self.local
+    }
+
+    /// What replicas must have.
+    pub fn conditions(&self) -> &[Condition] {
+        &self.conditions
+    }
+
+    /// Waits also for the own log, and if `synced`, for the disk.
+    #[inline]
+    pub fn add_local(&mut self, offset: LogOffset, synced: bool) {
+        let mark = if synced {
+            &mut self.local.synced
+        } else {
+            &mut self.local.stored
+        };
+        *mark = (*mark).max(Some(offset));
+    }
+
+    /// Waits also for a quorum.
+    pub fn add(&mut self, quorum: Quorum, offset: LogOffset) {
+        self.add_condition(quorum, offset, Partitions::default());
+    }
+
+    /// Waits also for a quorum of copies of an ordered partition.
+    pub fn add_ordered(&mut self, quorum: Quorum, offset: LogOffset, partition: PartitionId) {
+        let mut partitions = Partitions::default();
+        partitions.add(partition);
+        self.add_condition(quorum, offset, partitions);
+    }
+
+    /// Waits also for these conditions.
+    pub fn add_all(&mut self, conditions: &[Condition]) {
+        for it in conditions {
+            self.add_condition(it.quorum, it.offset, it.partitions);
+        }
+    }
+
+    /// Records that are merged and those that have one order reach a peer by different streams, so they share no condition.
+    fn add_condition(&mut self, quorum: Quorum, offset: LogOffset, partitions: Partitions) {
+        let same = |condition: &&mut Condition| {
+            condition.quorum == quorum && condition.partitions.is_empty() == partitions.is_empty()
+        };
+        match self.conditions.iter_mut().find(same) {
+            Some(condition) => {
+                condition.offset = condition.offset.max(offset);
+                condition.partitions.add_all(partitions);
+            }
+            None => self.conditions.push(Condition {
+                quorum,
+                offset,
+                partitions,
+            }),
+        }
+    }
+}

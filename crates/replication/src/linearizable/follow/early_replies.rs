@@ -1,0 +1,59 @@
+//! The origin's side of early replies: releases those whose changes it has logged as an in-sync replica.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coterie_base::test_hooks::plant;
+use coterie_cluster::transport::{Inbound, Service};
+use coterie_order::{Committed, Permit, Term};
+use coterie_protocol::PartitionId;
+
+use super::Follower;
+use crate::linearizable::early_replies::Received;
+use crate::wire::Malformed;
+
+impl Follower {
+    pub(super) fn take_early_replies(
+        &mut self,
+        from: &Arc<Inbound>,
+        body: &Bytes,
+        may_delay: bool,
+    ) -> Result<(), Malformed> {
+        let received = Received::decode(body)?;
+        if !received.terms.iter().all(|it| self.is_in_sync(*it)) {
+            from.push(Service::Order, &received.receipt(false));
+            return Ok(());
+        }
+        let (from, transport) = (from.clone(), self.source.replication.transport.clone());
+        let release = move || {
+            let receipt = received.receipt(true);
+            transport.complete_calls(from.node(), received.replies);
+            from.push_or_delay(Service::Order, &receipt, may_delay);
+        };
+        plant!(ReleasesBeforeSync, {
+            release();
+            return Ok(());
+        });
+        // E4
+        self.source.when_acknowledged(release);
+        Ok(())
+    }
+
+    /// Returns `true` only if this replica has all that the stream has brought of a term (E3).
+    fn is_in_sync(&mut self, (partition, term): (PartitionId, Term)) -> bool {
+        plant!(ReleasesOutOfSync, return true);
+        let (engine, committed) = (&self.source.replication.engine, Committed::All);
+        let is_current = |id| {
+            (engine.try_copy_of(id)).is_some_and(|it| Permit { term, committed }.is_current(&it))
+        };
+        let store = engine.store();
+        if !term.is_grouped() {
+            return partition.0 < store.layout().count() && is_current(partition);
+        }
+        let now = Some((term, store.transitions()));
+        if self.group_in_sync != now {
+            self.group_in_sync = now.filter(|_| store.ids().all(is_current));
+        }
+        self.group_in_sync.is_some()
+    }
+}

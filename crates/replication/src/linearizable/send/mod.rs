@@ -1,0 +1,575 @@
+//! Sends this node's log to one peer: the terms that it has begun, and its changes in them. In between, it resynchronizes
+//! copies of the peer that differ: from the log if `resync/` can, or else by filling them.
+//!
+//! The log is the queue, so a slow peer costs no memory. A copy is filled in the order of the log, too: a piece is read
+//! under the lock of its partition, and sent behind all records that were there by then. So the peer sees each key at one
+//! moment, and every later change of it after that.
+
+mod delayed_acknowledgements;
+mod dormancy;
+mod snapshot_transfer;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+
+use coterie_base::offload::aside;
+use coterie_cluster::transport::{Link, Service};
+use coterie_disk::wal::{LogOffset, TailError};
+use coterie_engine::Piece;
+use coterie_order::Position;
+use coterie_protocol::{Actor, PartitionId};
+use tokio::time::{Instant, timeout_at};
+
+use super::batches::Batches;
+use super::flow_control::FlowControl;
+use super::parts::{self, PARTS_BYTES};
+use super::resync::Resync;
+use crate::Replication;
+use crate::commit::batching_delay::PAUSE;
+use crate::peers::Peer;
+use crate::streams::intake::QUEUED_BATCHES_MAX;
+use crate::streams::outflow::{self, Ended, RETRY_AFTER, grown, sendable};
+use crate::wire::compression::compress;
+use crate::wire::linearizable::{self, About, Item, News};
+use delayed_acknowledgements::Delay;
+use dormancy::Dormancy;
+use snapshot_transfer::Filling;
+
+/// Number of batches under way: as many may wait there from an earlier connection.
+const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
+/// Size of a batch from which collecting more saves little.
+const SMALL_BYTES: usize = 32 * 1024;
+
+/// Follows the log for a peer, for as long as the process lives.
+pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
+    let mut first_told = HashMap::new();
+    let mut sound_from = LogOffset::ZERO;
+    loop {
+        let changed = peer.ordered.changed();
+        match peer.link().filter(|link| link.is_up()) {
+            None => changed.await,
+            Some(link) => {
+                replication.tell_leading(&peer);
+                let Err(ended) = open(&replication, &peer, link, &mut first_told, sound_from).await;
+                if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
+                    tracing::error!(peer = %peer.id, %error, "the write-ahead log is damaged: the peer gets a full resynchronization instead");
+                    sound_from = sendable(replication.engine.log());
+                }
+                tracing::debug!(peer = %peer.id, reason = %ended, "log stream ended");
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
+        }
+    }
+}
+
+async fn open(
+    replication: &Arc<Replication>,
+    peer: &Arc<Peer>,
+    link: Arc<Link>,
+    first_told: &mut HashMap<Actor, LogOffset>,
+    sound_from: LogOffset,
+) -> Result<std::convert::Infallible, Ended> {
+    let Some(actor) = replication.actor() else {
+        peer.ordered.changed().await;
+        return Err(Ended::Link);
+    };
+    let connection = link.connects();
+    // The peer gives up its requests when a stream begins, and after a restart it numbers them anew.
+    peer.ordered.read_request.store(0, Relaxed);
+    let answer = link.call(Service::Changes, &actor.0.to_le_bytes()).await?;
+    let (mut followed, news) = linearizable::read_acknowledgement(&answer)?;
+    let log = replication.engine.log();
+    // The first offset that the peer tells is from earlier runs of this node.
+    let earlier = *first_told.entry(actor).or_insert(followed);
+    if log.started_at() < followed && followed <= earlier {
+        // This node has lost the end of its log, and new records have the same places: the peer may have none of them. With
+        // another actor, it can tell again.
+        followed = log.started_at();
+        replication.log_lost.notify_one();
+    }
+    // Batches whose acknowledgements were lost are sent again.
+    let followed = followed.min(log.started_at().max(peer.ordered.acknowledged()));
+    let needed = || replication.ordered.leaders.needed_from();
+    let from = followed.max(needed().unwrap_or_else(|| log.appended()));
+    let from = from.min(log.appended());
+    let oldest = replication.engine.oldest_for_peer(followed).max(sound_from);
+    let gap = from < oldest || followed > log.appended();
+    replication.compare_copies(peer, &news, if gap { LogOffset::MAX } else { followed });
+    peer.lacks.begin_again();
+    peer.ordered.replies.begin_stream();
+    peer.ordered.acknowledge(followed.min(from));
+    replication.waiters.marks_moved();
+    let reader = log.tail(if gap { oldest } else { from })?;
+    let sending = Sending {
+        replication,
+        peer,
+        link,
+        connection,
+        actor,
+        in_flight: VecDeque::new(),
+        answers: peer.ordered.answers(),
+        in_flight_bytes: 0,
+        gap,
+        sent_before: Some(log.appended()),
+        resync: Resync::default(),
+        resync_answers: None,
+        flow_control: FlowControl::default(),
+        filling: None,
+        piece: None,
+        paused_until: None,
+        read_request: 0,
+        read_index_at: None,
+        read_index_locked: Vec::new(),
+        delay: Delay::default(),
+        dormancy: None,
+        followed: None,
+    };
+    let batches = Batches {
+        replication: replication.clone(),
+        actor,
+        peer: peer.clone(),
+        reader,
+        replayed: BTreeMap::new(),
+    };
+    sending.follow(Box::new(batches)).await
+}
+
+struct Sending<'a> {
+    replication: &'a Arc<Replication>,
+    peer: &'a Arc<Peer>,
+    link: Arc<Link>,
+    /// Number of the connection on which the stream began. The peer ignores batches on a later one.
+    connection: u64,
+    actor: Actor,
+    /// Sizes of batches that are not acknowledged. Each gets one acknowledgement.
+    in_flight: VecDeque<usize>,
+    /// Number of acknowledgements of the peer that are taken into account.
+    answers: u64,
+    in_flight_bytes: usize,
+    /// Whether the next batch has to tell that something was missed before it.
+    gap: bool,
+    /// The end of what earlier connections may have brought, until the peer has been told that it has all of that.
+    sent_before: Option<LogOffset>,
+    resync: Resync,
+    /// The value of `answers` from which the peer has all batches of resynchronizations; `None` if it has them.
+    resync_answers: Option<u64>,
+    flow_control: FlowControl,
+    filling: Option<Filling>,
+    /// A piece that was read, and is sent behind the records before it.
+    piece: Option<Piece>,
+    /// When the next batch is due if the peer is spare; `None` after a large one.
+    paused_until: Option<Instant>,
+    /// The number of the last request for a read index that was taken up.
+    read_request: u64,
+    /// Until it is answered: how far the log has to be sent first.
+    read_index_at: Option<LogOffset>,
+    /// The partitions that had active intents when it was taken up.
+    read_index_locked: Vec<PartitionId>,
+    delay: Delay,
+    dormancy: Option<Dormancy>,
+    /// A partition in which the peer followed this node at the last check, and is likely to at the next.
+    followed: Option<PartitionId>,
+}
+
+impl Sending<'_> {
+    async fn follow(
+        mut self,
+        mut batches: Box<Batches>,
+    ) -> Result<std::convert::Infallible, Ended> {
+        let log = self.replication.engine.log().clone();
+        loop {
+            let (changed, reader) = (self.peer.ordered.changed(), &batches.reader);
+            self.forget_acknowledged();
+            if (self.resync_answers.take_if(|it| *it <= self.answers)).is_some() {
+                self.peer.lacks.acknowledged();
+            }
+            if self.in_flight.is_empty()
+                && self.piece.is_none()
+                && self.peer.ordered.acknowledge(reader.position())
+            {
+                self.replication.waiters.marks_moved();
+            }
+            if !self.is_current() {
+                return Err(Ended::Link);
+            }
+            if self.is_read_index_due(reader.position()) {
+                self.send_read_index(reader.position()).await?;
+                continue;
+            }
+            if let Some(replies) = self.next_early_replies(reader.position()) {
+                outflow::send(&self.link, Service::Changes, &replies).await?;
+                continue;
+            }
+            self.resync.poll(self.replication, self.peer, &self.link)?;
+            self.read_piece().await;
+            let retry_at = self.filling.as_ref().and_then(|it| it.retry_at);
+            let limit = sendable(&log).min(self.resync.limit());
+            let is_due = self
+                .piece
+                .as_ref()
+                .is_some_and(|piece| piece.at <= reader.position());
+            // Pings wait behind the shelves of a list as they do behind the parts of a batch.
+            let is_shelf = self
+                .piece
+                .as_ref()
+                .is_some_and(|it| it.from == it.to.unwrap_or(u64::MAX));
+            if self.in_flight_bytes > self.replication.window.bytes(&self.replication.transport)
+                || is_shelf && self.in_flight_bytes > self.replication.transport.window(PARTS_BYTES)
+                || self.in_flight.len() >= WINDOW_BATCHES
+            {
+                changed.await;
+            } else if is_due {
+                self.send_piece(reader.position()).await?;
+                self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
+            } else if self.sent_before.is_some_and(|end| end <= reader.position()) {
+                self.tell_caught_up(reader.position()).await?;
+            } else if self.resync.is_due(reader.position(), limit) {
+                self.send_steps(reader.position()).await?;
+                self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
+                batches.replayed.clone_from(self.resync.active());
+            } else if self.must_end_delay() {
+                self.end_delay().await?;
+            } else if let Some(end) = self.pause() {
+                let _ = timeout_at(end, changed).await;
+            } else if reader.position() < limit {
+                batches = self.send_batch(batches, limit).await?;
+            } else if let Some(at) = retry_at {
+                if let Ok(false) = timeout_at(at, grown(&log, limit)).await {
+                    return Err(Ended::Stopped);
+                }
+            } else if self.is_dormant() && self.peer.ordered.wanted() <= limit {
+                self.peer.ordered.set_complete(self.in_flight.is_empty());
+                self.peer.before_next_look(changed).await;
+                self.peer.ordered.set_complete(false);
+            } else {
+                coterie_base::test_hooks::select! {
+                    grown = grown(&log, limit) => if !grown {
+                        return Err(Ended::Stopped);
+                    },
+                    () = changed => {}
+                }
+            }
+        }
+    }
+
+    /// Takes up the latest request for a read index. Returns whether the peer was sent all that its answer has to follow (F1).
+    fn is_read_index_due(&mut self, sent: LogOffset) -> bool {
+        let latest = self.peer.ordered.read_request.load(Acquire);
+        if self.read_index_at.is_none() && latest > self.read_request {
+            self.read_request = latest;
+            let engine = &self.replication.engine;
+            let (locked, unlocked_at) = engine.with_active_intents();
+            // No client has seen more, since no other replica can have it. But a transaction counts from before it is logged (F6).
+            self.read_index_at = Some(sendable(engine.log()).max(unlocked_at));
+            self.read_index_locked = locked;
+        }
+        // Before it is caught up, the peer may not know that it has missed changes.
+        self.sent_before.is_none() && self.read_index_at.is_some_and(|at| at <= sent)
+    }
+
+    async fn send_read_index(&mut self, sent: LogOffset) -> Result<(), Ended> {
+        let (mut index, mut body) = (Vec::new(), Vec::new());
+        let (request, locked) = ((&**self.peer, self.read_request), &self.read_index_locked);
+        (self.replication).put_read_index(request, sent, locked, &mut index);
+        // Read afterwards, so that the peer has at least the topology of the answer.
+        linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
+        body.append(&mut index);
+        self.read_index_at = None;
+        outflow::send(&self.link, Service::Changes, &body).await
+    }
+
+    fn next_early_replies(&self, sent: LogOffset) -> Option<Vec<u8>> {
+        // As for a read index, the peer must know by now whether it has missed changes.
+        if self.sent_before.is_some() {
+            return None;
+        }
+        self.replication
+            .next_early_replies(self.peer, (sent, self.delay.is_allowed), || {
+                let mut head = Vec::with_capacity(128);
+                linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut head);
+                head
+            })
+    }
+
+    /// Returns until when changes are collected for a peer that no reply waits for, or that is too far ahead of another.
+    fn pause(&mut self) -> Option<Instant> {
+        let Replication {
+            transport,
+            waiters,
+            peers,
+            ..
+        } = &**self.replication;
+        // Small batches would use up the window early in a long round trip, and the stream would stall for the rest.
+        let is_crowded = self.in_flight.len() >= WINDOW_BATCHES / 2 && transport.is_stretched();
+        let collects = self.piece.is_none()
+            && self.read_index_at.is_none()
+            && self.resync.active().is_empty()
+            && (is_crowded
+                || waiters.thrift.is_spare(self.peer) && !self.peer.ordered.replies.has_unsent());
+        (self.paused_until)
+            .filter(|end| collects && Instant::now() < *end)
+            .or_else(|| {
+                self.flow_control
+                    .pause(peers, self.peer, transport.round_trips(1))
+            })
+    }
+
+    fn forget_acknowledged(&mut self) {
+        while self.answers < self.peer.ordered.answers()
+            && let Some(bytes) = self.in_flight.pop_front()
+        {
+            self.answers += 1;
+            self.in_flight_bytes -= bytes;
+        }
+        self.peer.ordered.set_under_way(self.in_flight_bytes);
+    }
+
+    async fn send_batch(
+        &mut self,
+        mut batches: Box<Batches>,
+        limit: LogOffset,
+    ) -> Result<Box<Batches>, Ended> {
+        let limit = (self.piece.as_ref()).map_or(limit, |piece| limit.min(piece.at));
+        if self
+            .dormant_from()
+            .is_some_and(|from| from <= batches.reader.position())
+        {
+            batches.reader.skip_to(limit);
+            return Ok(batches);
+        }
+        let (batches, unsent) = batches.next(limit).await?;
+        for mut batch in unsent.into_iter().flatten() {
+            let is_small = batch.body.len() < SMALL_BYTES;
+            self.paused_until = is_small.then(|| Instant::now() + PAUSE);
+            if let Some(id) = batch.precopy {
+                self.complete_head(&mut batch.body, batch.end, batch.about);
+                let reference = parts::reference(id, &batch.body);
+                self.send_frame(&reference, false).await?;
+            } else {
+                let catches_up = self.sent_before.is_some();
+                (self.send(batch.body, batch.end, batch.about, catches_up)).await?;
+            }
+        }
+        Ok(batches)
+    }
+
+    /// Sends the next steps of a partial resynchronization.
+    async fn send_steps(&mut self, end: LogOffset) -> Result<(), Ended> {
+        let (routes, mut head) = (self.replication.routes(), Vec::new());
+        linearizable::begin_batch(routes.epoch, self.actor, &mut head);
+        let Some(body) = self.resync.next_batch(self.peer, end, head).await else {
+            return Ok(());
+        };
+        (self.replication.ordered.resyncs.bytes).fetch_add(body.len() as u64, Relaxed);
+        let about = About {
+            synced: routes.may_want_sync(),
+            ..About::default()
+        };
+        self.send(body, end, about, true).await
+    }
+
+    /// Tells the peer that it has all that earlier connections have brought, and in which terms. Only a term that goes on
+    /// makes a short copy whole (R11): the log may have been skipped for others, and has nothing of their successors.
+    async fn tell_caught_up(&mut self, end: LogOffset) -> Result<(), Ended> {
+        self.sent_before = None;
+        let mut body = Vec::new();
+        linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
+        let filling = self.filling.as_ref().map(|filling| filling.partition);
+        for (partition, route) in self.replication.routes().partitions() {
+            let (term, leads) = self.replication.engine.store().promised(partition);
+            let is_sent = route.all_holders() & self.peer.bit() != 0
+                && self.replication.ordered.leaders.started_at(partition) <= end;
+            // For a copy that is being filled, this would say that the last piece is in.
+            if leads && is_sent && filling != Some(partition) {
+                Item::Filled(partition, Position::new(term, end)).put(&mut body);
+            }
+        }
+        let about = About {
+            caught_up: true,
+            ..About::default()
+        };
+        self.send(body, end, about, false).await
+    }
+
+    fn complete_head(&mut self, body: &mut [u8], end: LogOffset, mut about: About) {
+        about.gap = std::mem::take(&mut self.gap);
+        about.everywhere = self.replication.engine.everywhere();
+        linearizable::end_batch(end, about, body);
+        self.offer_delay(body, end);
+    }
+
+    /// Sends a batch. Only one that helps the peer catch up is compressed, since commits wait for the others.
+    async fn send(
+        &mut self,
+        mut body: Vec<u8>,
+        end: LogOffset,
+        about: About,
+        catches_up: bool,
+    ) -> Result<(), Ended> {
+        self.complete_head(&mut body, end, about);
+        if body.len() < parts::CUT_FROM_BYTES {
+            return self.send_frame(&body, catches_up).await;
+        }
+        let (bytes, mut cutter) = (body.len(), parts::Cutter::new(body));
+        while let Some(part) = cutter.next_part() {
+            // The link sends the previous part while that is in the processor's cache, and so its queue need not grow.
+            tokio::task::yield_now().await;
+            // Other frames wait behind the parts that are under way.
+            loop {
+                let changed = self.peer.ordered.changed();
+                self.forget_acknowledged();
+                self.peer.ordered.set_under_way(bytes);
+                if !self.is_current() {
+                    return Err(Ended::Link);
+                } else if self.in_flight_bytes <= self.replication.transport.window(PARTS_BYTES) {
+                    break;
+                }
+                changed.await;
+            }
+            self.send_frame(&part, catches_up).await?;
+        }
+        // The last part stands for all of it, since the peer takes that long to acknowledge it.
+        if let Some(last) = self.in_flight.back_mut() {
+            self.in_flight_bytes += bytes - std::mem::replace(last, bytes);
+        }
+        self.peer.ordered.set_under_way(self.in_flight_bytes);
+        // Freeing it takes milliseconds, too.
+        aside(|| drop(cutter)).await;
+        Ok(())
+    }
+
+    async fn send_frame(&mut self, body: &[u8], catches_up: bool) -> Result<(), Ended> {
+        let compressed = match catches_up {
+            true => compress(body).await,
+            false => None,
+        };
+        let sent = compressed.as_deref().unwrap_or(body);
+        outflow::send(&self.link, Service::Changes, sent).await?;
+        let saved = &self.replication.ordered.resyncs.saved_bytes;
+        saved.fetch_add((body.len() - sent.len()) as u64, Relaxed);
+        self.in_flight.push_back(body.len());
+        self.in_flight_bytes += body.len();
+        self.peer.ordered.set_under_way(self.in_flight_bytes);
+        Ok(())
+    }
+
+    /// Returns whether the stream may go on.
+    fn is_current(&self) -> bool {
+        self.link.is_up()
+            && self.link.connects() == self.connection
+            && self.replication.actor() == Some(self.actor)
+    }
+}
+
+impl Replication {
+    /// A peer has acknowledged changes, or tells of its copies.
+    pub(crate) fn followed(self: &Arc<Self>, peer: &Arc<Peer>, body: &[u8]) {
+        if body.is_empty() {
+            // It has a part of a batch.
+            peer.ordered.answered();
+            return peer.ordered.notify();
+        }
+        match linearizable::read_acknowledgement(body) {
+            Ok((offset, news)) => {
+                // In this order: what it lacks does not count as acknowledged.
+                for news in news {
+                    self.hear_of_copy(peer, news);
+                }
+                let is_news = peer.ordered.acknowledge(offset);
+                peer.ordered.answered();
+                (self.waiters.thrift).acknowledged(&self.peers, peer, offset);
+                if is_news {
+                    self.waiters.marks_moved();
+                    let (routes, peers) = (self.routes(), self.peers.load());
+                    let members = peers.iter().skip(1).filter(|peer| {
+                        !peer.ordered.is_complete()
+                            && routes.topology.members.contains_key(&peer.id)
+                    });
+                    self.engine.set_everywhere(
+                        members
+                            .map(|peer| peer.ordered.acknowledged())
+                            .min()
+                            .unwrap_or(offset),
+                    );
+                }
+                peer.ordered.notify();
+            }
+            Err(error) => tracing::warn!(peer = %peer.id, %error, "bad acknowledgement"),
+        }
+    }
+
+    /// Drops the partitions that this node no longer has to fill for a peer. The peer confirms no filling whose term has
+    /// ended, or whose partition has moved away from it.
+    pub(crate) fn review_lacking(&self) {
+        for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
+            for partition in self.engine.store().ids() {
+                if peer.lacks.has(partition) && self.forget_if_obsolete(peer, partition) {
+                    peer.ordered.notify();
+                }
+            }
+        }
+    }
+
+    /// Forgets that a peer lacks a partition, unless its acknowledgements could then commit a change. Returns whether it did.
+    fn forget_if_obsolete(&self, peer: &Peer, partition: PartitionId) -> bool {
+        let (leaders, routes) = (&self.ordered.leaders, self.routes());
+        let is_led = self.engine.store().promised(partition).1 || leaders.is_releasing(partition);
+        let route = routes.route(partition);
+        // In a term that began with other replicas, a change may still wait for this one.
+        let has_left =
+            route.all_holders() & peer.bit() == 0 && leaders.began_with(partition, &route.sets());
+        if is_led && !has_left {
+            return false;
+        }
+        peer.lacks.remove(partition);
+        // `WAIT` counts no peer that lacks anything.
+        self.waiters.marks_moved();
+        true
+    }
+
+    /// Finds out in which partitions a peer is not in step that has followed the log up to there, and tells how its copies
+    /// stand. Terms that have begun since come with the log.
+    fn compare_copies(&self, peer: &Peer, news: &[News], followed: LogOffset) {
+        let routes = self.routes();
+        for (partition, route) in routes.partitions() {
+            let is_held = route.all_holders() & peer.bit() != 0;
+            if !is_held || self.ordered.leaders.started_at(partition) > followed {
+                continue;
+            }
+            let copy = self.engine.copy_of(partition);
+            if !copy.leads() && !self.ordered.leaders.is_releasing(partition) {
+                continue;
+            }
+            let told = news.iter().find(|news| news.partition == partition);
+            let told = told.filter(|_| followed < LogOffset::MAX);
+            match told {
+                Some(news) if news.promised >= copy.promised() => self.hear_of_copy(peer, *news),
+                _ => peer.lacks.insert(partition),
+            }
+        }
+    }
+
+    pub(crate) fn hear_of_copy(&self, peer: &Peer, news: News) {
+        if news.partition.index() >= self.routes().topology.placements.len() {
+            return;
+        }
+        let copy = self.engine.copy_of(news.partition);
+        let leaders = &self.ordered.leaders;
+        if !copy.leads() && !leaders.is_releasing(news.partition) || news.promised < copy.promised()
+        {
+            return;
+        }
+        if news.promised > copy.promised() {
+            coterie_base::test_hooks::plant!(IgnoresHigherTerm, return);
+            leaders.refuse(news.partition);
+            (self.ordered.elections).note_deposed(news.partition, news.promised);
+            self.give_up(news.partition, news.promised);
+        } else if news.in_step {
+            peer.lacks.remove(news.partition);
+            self.waiters.marks_moved();
+        } else {
+            peer.lacks.insert(news.partition);
+        }
+    }
+}

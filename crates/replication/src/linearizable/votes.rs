@@ -1,0 +1,231 @@
+//! Answers the calls of candidates and leaders, and gives promises.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use coterie_base::clock::now_ns;
+use coterie_base::databases::Databases;
+use coterie_cluster::transport::endpoint::encode;
+use coterie_cluster::transport::{CallId, Inbound};
+use coterie_disk::wal::LogOffset;
+use coterie_order::Term;
+use coterie_protocol::{Actor, Epoch, PartitionId};
+
+use crate::Replication;
+use crate::wire::linearizable::{Answer, Ask, Claim, Told, Vacancy};
+
+impl Replication {
+    fn exists(&self, partition: PartitionId) -> bool {
+        partition.0 < self.engine.store().layout().count()
+    }
+
+    fn is_up_to_date(&self, partition: PartitionId, epoch: Epoch) -> bool {
+        self.exists(partition)
+            && self.routes().route(partition).changed <= epoch
+            && self.holds(partition)
+    }
+
+    /// Returns whether another node leads a partition, as far as this one hears.
+    pub(crate) fn is_led_by(&self, partition: PartitionId, leader: Actor) -> bool {
+        self.peer_of(leader).is_some_and(|peer| {
+            // Only a pause is tolerated. A node that goes on asking for leases without this partition has given it up.
+            let pause = peer.unreported_for().min(self.transport.tolerance());
+            let grace = self.peers.own().grace() + pause + self.transport.round_trips(2);
+            self.ordered.leaders.is_claimed(partition, grace)
+                && peer.index != 0
+                && self.supports(partition, &peer)
+        })
+    }
+
+    /// Returns whether this node would have another one lead a partition. While it hears the leader, it disturbs nobody because a
+    /// candidate does not, unless that leader has given up.
+    fn may_lead(&self, partition: PartitionId, to: Actor, released: Term) -> bool {
+        let term = self.ordered.leaders.term(partition);
+        let is_led = || {
+            released == Term::ZERO
+                && term.leader() != to
+                && term == self.engine.store().promised(partition).0
+                && self.is_led_by(partition, term.leader())
+        };
+        // A promise would block this thread at the partition's lock. The candidate asks again.
+        let is_held = match self.engine.store().promised(partition).0.is_grouped() {
+            true => self.engine.has_any_backlog() || Arc::strong_count(&self.ordered.replays) > 1,
+            false => self.engine.has_backlog(partition),
+        };
+        let peer = self.peer_of(to);
+        let peer = peer.filter(|peer| !self.unconsulted().contains(&peer.id));
+        !is_held && peer.is_some_and(|peer| self.supports(partition, &peer)) && !is_led()
+    }
+
+    /// Returns what this node would tell with a promise; `None` if it would not give one.
+    pub(crate) fn would_promise(&self, partition: PartitionId, to: Actor, released: Term) -> Told {
+        let own = self
+            .actor()
+            .filter(|_| self.may_lead(partition, to, released))?;
+        let copy = self.engine.copy_of(partition);
+        let recent = self
+            .ordered
+            .elections
+            .recent_votes
+            .lock()
+            .get(&partition)
+            .copied();
+        let lender = self.ordered.leases.lender.lock();
+        lender
+            .may_promise((partition, &copy), (own, to), released, now_ns())
+            .then(|| {
+                Claim::new(
+                    recent.unwrap_or_default().voted(copy.promised(), to),
+                    self.engine.vote_of(partition, copy.standing()),
+                )
+            })
+    }
+
+    /// Promises a term. Returns what to tell, and the end of the log that must be on the disk before.
+    pub(crate) fn promise(
+        &self,
+        partition: PartitionId,
+        term: Term,
+        released: Term,
+    ) -> Option<(Claim, LogOffset)> {
+        let to = term.leader();
+        let own = self
+            .actor()
+            .filter(|_| self.may_lead(partition, to, released))?;
+        let lender = self.ordered.leases.lender.lock();
+        let copy = self.engine.copy_of(partition);
+        if !lender.may_promise((partition, &copy), (own, to), released, now_ns()) {
+            return None;
+        }
+        self.ordered.leaders.claim(partition);
+        let recent = &self.ordered.elections.recent_votes;
+        let Ok((standing, end)) = self.engine.promise(partition, term) else {
+            coterie_base::test_hooks::plant!(HidesLostVote, return None);
+            // A candidate syncs its own vote while it asks for others, so a power loss can make it go back to earlier terms.
+            // The next answer must name this node's vote for it: counting up never reaches a cluster's first grouped term.
+            if copy.promised().leader() == to {
+                recent.lock().remove(&partition);
+            }
+            return None;
+        };
+        let voted = recent
+            .lock()
+            .entry(partition)
+            .or_default()
+            .note(copy.promised(), term);
+        Some((
+            Claim::new(voted, self.engine.vote_of(partition, standing)),
+            end,
+        ))
+    }
+
+    /// Answers a call. Its effects take place at once, so that calls of one node keep their order.
+    pub(crate) fn answer_order(self: &Arc<Self>, from: &Arc<Inbound>, call: CallId, ask: Ask) {
+        let asker = self
+            .routes()
+            .topology
+            .members
+            .get(&from.node())
+            .map(|member| member.actor);
+        let (replication, from) = (self.clone(), from.clone());
+        let reply = move |answer: Answer| from.reply(call, &encode(&answer));
+        let Some(asker) = asker else {
+            return reply(Answer::Standings(Vec::new()));
+        };
+        match ask {
+            Ask::Standing { epoch, partitions } => {
+                let told = partitions.into_iter().map(|(partition, released)| {
+                    let tell = || self.would_promise(partition, asker, Term::from_bits(released));
+                    self.is_up_to_date(partition, epoch).then(tell).flatten()
+                });
+                reply(Answer::Standings(told.collect()));
+            }
+            Ask::Promise { epoch, terms } => {
+                let (told, end) = self.promise_all(asker, epoch, terms);
+                tokio::spawn(async move {
+                    // On the disk before it is told, whatever the durability.
+                    replication.engine.log().wait_until_synced(end).await;
+                    reply(Answer::Standings(told));
+                });
+            }
+            Ask::Lead { partitions } => {
+                if !self.ordered.symptoms.is_stopping.load(Ordering::Acquire) {
+                    let known = partitions.into_iter().filter(|(id, _)| self.exists(*id));
+                    self.ordered
+                        .elections
+                        .advise(known.map(|(id, term)| (id, Term::from_bits(term))));
+                }
+                reply(Answer::Done);
+            }
+            Ask::Leading { terms } => {
+                for (partition, term, epoch) in terms {
+                    self.hear_of_leader(asker, partition, Term::from_bits(term), Epoch(epoch));
+                }
+                reply(Answer::Done);
+            }
+            Ask::Apart { copies } => {
+                if let Some(peer) = self.peer_of(asker) {
+                    for (partition, term) in copies.into_iter().filter(|(id, _)| self.exists(*id)) {
+                        self.hear_of_apart(&peer, partition, Term::from_bits(term));
+                    }
+                }
+                reply(Answer::Done);
+            }
+            Ask::Close { epoch, databases } => match self.to_close(epoch, databases) {
+                Some(all) => {
+                    tokio::spawn(async move {
+                        reply(Answer::Closed(replication.close_here(all).await))
+                    });
+                }
+                None => reply(Answer::Closed(false)),
+            },
+        }
+    }
+
+    /// Promises terms. Returns what to tell, and the end of the log that must be on the disk before.
+    fn promise_all(
+        &self,
+        to: Actor,
+        epoch: Epoch,
+        terms: Vec<(Vacancy, u64)>,
+    ) -> (Vec<Told>, LogOffset) {
+        let mut synced = if terms.is_empty() {
+            self.engine.log().appended()
+        } else {
+            LogOffset::ZERO
+        };
+        let told = terms.into_iter().map(|((partition, released), term)| {
+            let (term, released) = (Term::from_bits(term), Term::from_bits(released));
+            let is_fair = term.leader() == to && self.is_up_to_date(partition, epoch);
+            let (claim, end) = is_fair.then(|| self.promise(partition, term, released))??;
+            synced = synced.max(end);
+            Some(claim)
+        });
+        (told.collect(), synced)
+    }
+
+    fn hear_of_leader(&self, leader: Actor, partition: PartitionId, term: Term, epoch: Epoch) {
+        // The leader may have a later actor than this node knows of yet, and tells of its term only once.
+        if !self.exists(partition) || term.leader() < leader {
+            return;
+        }
+        // The start of the term may never come, and a copy that leads gives no promises (R6).
+        self.give_way_to(partition, term);
+        self.ordered.leaders.heard(partition, term);
+        self.ordered.leaders.agreed(partition, epoch);
+    }
+
+    /// Reads which databases to close; `None` if the asker goes by other replicas than this node.
+    fn to_close(
+        &self,
+        epoch: Epoch,
+        all: Vec<(PartitionId, u64, Vec<u8>)>,
+    ) -> Option<Vec<(PartitionId, Term, Databases)>> {
+        let all = all.into_iter().map(|(partition, term, bytes)| {
+            let (databases, _) = Databases::decode(&bytes)?;
+            let is_known = epoch == self.routes().epoch && self.is_up_to_date(partition, epoch);
+            is_known.then(|| (partition, Term::from_bits(term), databases))
+        });
+        all.collect()
+    }
+}

@@ -1,0 +1,614 @@
+//! Messages between nodes about ordered partitions. No I/O.
+//!
+//! Calls (`Service::Order`) are in postcard's encoding. The stream (`Service::Changes`) consists of batches; its integers are
+//! little-endian:
+//!
+//! | part | content |
+//! | --- | --- |
+//! | head | epoch `u64`, actor `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up, 8 the answer may be delayed), tag 6, offset `u64` that all nodes have |
+//! | change, tag 0 | end `u64`, version `u64`, partition `u16`, database `u16`, effects as `u32` and bytes |
+//! | start, tag 1 | end `u64`, partition `u16`, body as `u32` and bytes |
+//! | filling begins, tag 2 | partition `u16`, term `u64` |
+//! | piece, tag 3 | partition `u16`, term `u64`, database `u16`, from `u64`, to `u64`, block as `u32` and bytes |
+//! | partial resynchronization, tag 17 | see `resync/wire.rs` |
+//! | read index, tag 18, alone in a batch that gets no acknowledgement | see `read_index/mod.rs` |
+//! | early replies, tag 19, likewise | see `early_replies/mod.rs` |
+//! | filling ends, tag 4 | partition `u16`, term `u64`, end `u64` |
+//! | databases change over, tag 5 | end `u64` (0 for a copy that is filled), version `u64`, partition `u16`, body as `u32` and bytes |
+//!
+//! A change or start of partition 65,535 is one of a group. Its effects or body are sections: see `engine/sections.rs`.
+//!
+//! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, promised term `u64`,
+//! whether the copy is in step `u8`.
+
+use coterie_disk::wal::{LogOffset, Record};
+use coterie_order::{Grant, Position, Standing, Term};
+use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
+use serde::{Deserialize, Serialize};
+
+use crate::wire::{Malformed, Reader, put_bytes};
+
+/// A partition, and the term that its leader has given up; 0 if it has given up none.
+pub type Vacancy = (PartitionId, u64);
+
+/// A call about leaders.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Ask {
+    /// "Would you promise to follow me, and what do you have?" Changes nothing.
+    Standing {
+        /// Epoch of the asker's replica sets.
+        epoch: Epoch,
+        /// The partitions.
+        partitions: Vec<Vacancy>,
+    },
+    /// "Promise me these terms." Without any: "Sync your log, promises will follow."
+    Promise {
+        /// Epoch of the asker's replica sets.
+        epoch: Epoch,
+        /// Partitions and terms.
+        terms: Vec<(Vacancy, u64)>,
+    },
+    /// "You have the best copies of these partitions: lead them."
+    Lead {
+        /// The partitions.
+        partitions: Vec<Vacancy>,
+    },
+    /// "I lead these partitions."
+    Leading {
+        /// Partitions and terms, and the latest epoch whose replicas have committed their starts; 0 if others have.
+        terms: Vec<(PartitionId, u64, u64)>,
+    },
+    /// "Take no more writes of these databases in these partitions: they are to have one order." Answered when all replicas
+    /// have what the node has written of them.
+    Close {
+        /// Epoch of the asker's replica sets.
+        epoch: Epoch,
+        /// Partitions, the terms in which the asker leads them, and the databases as a set.
+        databases: Vec<(PartitionId, u64, Vec<u8>)>,
+    },
+    /// "My copies of these partitions are not in step."
+    Apart {
+        /// Partitions, and the terms that were promised.
+        copies: Vec<(PartitionId, u64)>,
+    },
+}
+
+/// Standing of a replica's copy; `None` if it makes no promise.
+pub type Told = Option<Claim>;
+
+/// Standing of a replica's copy, as it comes with a promise.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Claim {
+    promised: u64,
+    term: u64,
+    end: u64,
+    filling: Option<u64>,
+    is_short: bool,
+}
+
+impl Claim {
+    /// Returns what to tell of a copy.
+    pub fn new(promised: Term, standing: Standing) -> Claim {
+        Claim {
+            promised: promised.to_bits(),
+            term: standing.position.term.to_bits(),
+            end: standing.position.end.to_u64(),
+            filling: standing.filling.map(Term::to_bits),
+            is_short: standing.is_short,
+        }
+    }
+
+    /// Returns the highest term that the replica had promised when it was asked, perhaps apart from the asker's.
+    /// With a vote, earlier versions tell the new term instead.
+    pub fn promised(&self) -> Term {
+        Term::from_bits(self.promised)
+    }
+
+    /// Returns the standing of the copy.
+    pub fn standing(&self) -> Standing {
+        let end = LogOffset::from_u64(self.end);
+        Standing {
+            position: Position::new(Term::from_bits(self.term), end),
+            filling: self.filling.map(Term::from_bits),
+            is_short: self.is_short,
+        }
+    }
+}
+
+/// A message about leases.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Renewal {
+    /// "Do you still follow me in these partitions?" A report on the topology follows it (see `staleness.rs`), and then
+    /// whether this is only a heartbeat, and the wanted extension.
+    Asked(Grant, Health),
+    /// "I do in these." The given extension follows it.
+    Granted(Grant),
+    /// "A value of this many bytes is under way." Earlier versions ignore it.
+    Large(u64),
+    /// "The changes of this node wait for my disk." Earlier versions ignore it.
+    BackPressure(coterie_protocol::NodeId),
+}
+
+impl Renewal {
+    /// Returns it as a datagram, which begins with [`LEASE`].
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::serialize_with_flavor(self, LEASE.to_vec()).expect("a vector takes everything")
+    }
+}
+
+/// First bytes of datagrams about leases. Leases are asked for by datagrams because on a link they would wait behind large
+/// frames; and on the link if those do not arrive.
+pub const LEASE: &[u8; 8] = b"\0\0LEASE\0";
+
+/// An answer to [`Ask`].
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Answer {
+    /// To `Standing` and `Promise`: for each partition.
+    Standings(Vec<Told>),
+
+    /// To `Close`: whether they are closed.
+    Closed(bool),
+    /// To the others.
+    Done,
+}
+
+/// Part of a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Item<'a> {
+    /// A change of the leader.
+    Change {
+        /// Where it ends in the leader's log.
+        end: LogOffset,
+        /// Its version there.
+        version: Version,
+        /// The partition.
+        partition: PartitionId,
+        /// Database of its first effect.
+        database: DatabaseId,
+        /// Its effects.
+        effects: &'a [u8],
+    },
+    /// The start of a term.
+    Start {
+        /// Where it ends in the leader's log.
+        end: LogOffset,
+        /// The partition.
+        partition: PartitionId,
+        /// See `StartBody`.
+        body: &'a [u8],
+    },
+    /// The copy of the receiver is filled from here on.
+    Fill(PartitionId, Term),
+    /// Part of the leader's copy.
+    Piece {
+        /// The partition.
+        partition: PartitionId,
+        /// The leader's term.
+        term: Term,
+        /// Database of the keys.
+        database: DatabaseId,
+        /// First position that it covers, and the first after it.
+        range: (u64, u64),
+        /// The keys.
+        block: &'a [u8],
+    },
+    /// The copy of the receiver has everything up to this position.
+    Filled(PartitionId, Position),
+    /// Which databases replicas merge.
+    Modes {
+        /// Where the change ends in the leader's log; 0 if it is none, but tells of a copy that is filled.
+        end: LogOffset,
+        /// Its version there.
+        version: Version,
+        /// The partition.
+        partition: PartitionId,
+        /// See `Modes`.
+        body: &'a [u8],
+    },
+}
+
+impl Item<'_> {
+    /// Returns the partition that it concerns.
+    pub(crate) fn partition(&self) -> PartitionId {
+        match *self {
+            Item::Change { partition, .. }
+            | Item::Start { partition, .. }
+            | Item::Fill(partition, _)
+            | Item::Piece { partition, .. }
+            | Item::Filled(partition, _)
+            | Item::Modes { partition, .. } => partition,
+        }
+    }
+}
+
+/// Tag of the last field of a batch's head. Versions without that field refuse it as an unknown item.
+const EVERYWHERE: u8 = 6;
+/// Size of a change without its effects.
+pub(crate) const CHANGE_HEAD_BYTES: usize = 25;
+
+/// Begins a batch. [`end_batch`] completes its head.
+pub fn begin_batch(epoch: Epoch, actor: Actor, out: &mut Vec<u8>) {
+    out.extend_from_slice(&epoch.0.to_le_bytes());
+    out.extend_from_slice(&actor.0.to_le_bytes());
+    out.extend_from_slice(&[0; 9]);
+    out.push(EVERYWHERE);
+    out.extend_from_slice(&[0; 8]);
+}
+
+/// Sets up to where a batch brings the receiver, and what is told of it.
+pub fn end_batch(end: LogOffset, about: About, out: &mut [u8]) {
+    out[10..18].copy_from_slice(&end.to_u64().to_le_bytes());
+    out[18] = u8::from(about.synced) | u8::from(about.gap) << 1 | u8::from(about.caught_up) << 2;
+    out[20..28].copy_from_slice(&about.everywhere.to_u64().to_le_bytes());
+}
+
+/// Lets the receiver of a complete batch delay its acknowledgement or receipt. Older versions ignore this.
+pub(crate) fn allow_delay(out: &mut [u8]) {
+    out[18] |= 8;
+}
+
+/// Properties of a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct About {
+    /// It has to be on the receiver's disk before it is acknowledged.
+    pub synced: bool,
+    /// The receiver has missed something before it.
+    pub gap: bool,
+    /// The receiver has everything now that was sent to it over earlier connections.
+    pub caught_up: bool,
+    /// All nodes have the sender's log up to here.
+    pub everywhere: LogOffset,
+}
+
+impl Item<'_> {
+    /// Appends the item to a batch.
+    pub fn put(&self, out: &mut Vec<u8>) {
+        match *self {
+            Item::Change {
+                end,
+                version,
+                partition,
+                database,
+                effects,
+            } => {
+                out.push(0);
+                out.extend_from_slice(&end.to_u64().to_le_bytes());
+                out.extend_from_slice(&version.0.to_le_bytes());
+                out.extend_from_slice(&partition.0.to_le_bytes());
+                out.extend_from_slice(&database.0.to_le_bytes());
+                put_bytes(out, effects);
+            }
+            Item::Start {
+                end,
+                partition,
+                body,
+            } => {
+                out.push(1);
+                out.extend_from_slice(&end.to_u64().to_le_bytes());
+                out.extend_from_slice(&partition.0.to_le_bytes());
+                put_bytes(out, body);
+            }
+            Item::Fill(partition, term) => {
+                out.push(2);
+                out.extend_from_slice(&partition.0.to_le_bytes());
+                out.extend_from_slice(&term.to_bits().to_le_bytes());
+            }
+            Item::Piece {
+                partition,
+                term,
+                database,
+                range,
+                block,
+            } => {
+                out.push(3);
+                out.extend_from_slice(&partition.0.to_le_bytes());
+                out.extend_from_slice(&term.to_bits().to_le_bytes());
+                out.extend_from_slice(&database.0.to_le_bytes());
+                out.extend_from_slice(&range.0.to_le_bytes());
+                out.extend_from_slice(&range.1.to_le_bytes());
+                put_bytes(out, block);
+            }
+            Item::Filled(partition, position) => {
+                out.push(4);
+                out.extend_from_slice(&partition.0.to_le_bytes());
+                out.extend_from_slice(&position.term.to_bits().to_le_bytes());
+                out.extend_from_slice(&position.end.to_u64().to_le_bytes());
+            }
+            Item::Modes {
+                end,
+                version,
+                partition,
+                body,
+            } => {
+                out.push(5);
+                out.extend_from_slice(&end.to_u64().to_le_bytes());
+                out.extend_from_slice(&version.0.to_le_bytes());
+                out.extend_from_slice(&partition.0.to_le_bytes());
+                put_bytes(out, body);
+            }
+        }
+    }
+}
+
+/// Appends a change without its effects, which the receiver has.
+pub(crate) fn put_change_front(record: &Record<'_>, out: &mut Vec<u8>) {
+    let change = Item::Change {
+        end: record.end(),
+        version: record.version,
+        partition: record.partition,
+        database: record.database,
+        effects: &[],
+    };
+    change.put(out);
+    set_payload_length(out, record.payload.len());
+}
+
+/// Changes a batch that ends with an empty change or start, so that a payload of this many bytes has to follow.
+pub(crate) fn set_payload_length(front: &mut [u8], bytes: usize) {
+    *front.last_chunk_mut().expect("it ends with a length") = (bytes as u32).to_le_bytes();
+}
+
+/// A batch, read from its start.
+#[derive(Clone)]
+pub struct Batch<'a> {
+    /// Epoch of the sender.
+    pub epoch: Epoch,
+    /// The sender.
+    pub actor: Actor,
+    /// Up to where it brings the receiver.
+    pub end: LogOffset,
+    /// Its properties.
+    pub about: About,
+    /// See [`allow_delay`].
+    pub(crate) may_delay: bool,
+    items: Reader<'a>,
+}
+
+impl<'a> Batch<'a> {
+    /// Takes the steps of a partial resynchronization, if it consists of those.
+    pub(crate) fn take_steps(&mut self) -> Option<&'a [u8]> {
+        self.items.rest_after(STEPS)
+    }
+
+    /// Takes the read index, if it consists of that.
+    pub(crate) fn take_read_index(&mut self) -> Option<&'a [u8]> {
+        self.items.rest_after(ANSWER)
+    }
+
+    /// Takes the early replies, if it consists of those.
+    pub(crate) fn take_early_replies(&mut self) -> Option<&'a [u8]> {
+        self.items.rest_after(EARLY_REPLIES)
+    }
+
+    /// Passes over items of this size.
+    pub(crate) fn skip_bytes(&mut self, bytes: usize) -> Result<(), Malformed> {
+        self.items.take(bytes).map(drop)
+    }
+
+    /// Reads the head of a batch.
+    pub fn new(body: &'a [u8]) -> Result<Self, Malformed> {
+        let mut items = Reader::new(body);
+        let (epoch, actor, end) = (Epoch(items.u64()?), Actor(items.u16()?), items.offset()?);
+        let flags = items.u8()?;
+        if items.u8()? != EVERYWHERE {
+            return Err(Malformed);
+        }
+        Ok(Batch {
+            epoch,
+            actor,
+            end,
+            about: About {
+                synced: flags & 1 != 0,
+                gap: flags & 2 != 0,
+                caught_up: flags & 4 != 0,
+                everywhere: items.offset()?,
+            },
+            may_delay: flags & 8 != 0,
+            items,
+        })
+    }
+
+    fn read(&mut self) -> Result<Item<'a>, Malformed> {
+        let from = &mut self.items;
+        let term = |bits| Term::from_bits(bits);
+        Ok(match from.u8()? {
+            0 => Item::Change {
+                end: from.offset()?,
+                version: Version(from.u64()?),
+                partition: PartitionId(from.u16()?),
+                database: DatabaseId(from.u16()?),
+                effects: from.bytes()?,
+            },
+            1 => Item::Start {
+                end: from.offset()?,
+                partition: PartitionId(from.u16()?),
+                body: from.bytes()?,
+            },
+            2 => Item::Fill(PartitionId(from.u16()?), term(from.u64()?)),
+            3 => Item::Piece {
+                partition: PartitionId(from.u16()?),
+                term: term(from.u64()?),
+                database: DatabaseId(from.u16()?),
+                range: (from.u64()?, from.u64()?),
+                block: from.bytes()?,
+            },
+            4 => {
+                let partition = PartitionId(from.u16()?);
+                let position = Position::new(term(from.u64()?), from.offset()?);
+                Item::Filled(partition, position)
+            }
+            5 => Item::Modes {
+                end: from.offset()?,
+                version: Version(from.u64()?),
+                partition: PartitionId(from.u16()?),
+                body: from.bytes()?,
+            },
+            _ => return Err(Malformed),
+        })
+    }
+}
+
+impl<'a> Iterator for Batch<'a> {
+    type Item = Result<Item<'a>, Malformed>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (!self.items.is_empty()).then(|| {
+            self.read().inspect_err(|_| {
+                self.items = Reader::new(&[]);
+            })
+        })
+    }
+}
+
+/// How a follower stands to a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct News {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The highest term that it has promised.
+    pub promised: Term,
+    /// Whether its copy has everything of that term.
+    pub in_step: bool,
+}
+
+/// Encodes an acknowledgement.
+pub fn acknowledgement(offset: LogOffset, news: &[News]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(8 + 11 * news.len());
+    out.extend_from_slice(&offset.to_u64().to_le_bytes());
+    for news in news {
+        out.extend_from_slice(&news.partition.0.to_le_bytes());
+        out.extend_from_slice(&news.promised.to_bits().to_le_bytes());
+        out.push(u8::from(news.in_step));
+    }
+    out
+}
+
+/// Decodes an acknowledgement.
+pub fn read_acknowledgement(body: &[u8]) -> Result<(LogOffset, Vec<News>), Malformed> {
+    let mut reader = Reader::new(body);
+    let offset = reader.offset()?;
+    let mut news = Vec::new();
+    while !reader.is_empty() {
+        news.push(News {
+            partition: PartitionId(reader.u16()?),
+            promised: Term::from_bits(reader.u64()?),
+            in_step: reader.u8()? != 0,
+        });
+    }
+    Ok((offset, news))
+}
+
+/// A node's own report, which comes with each of its requests for a lease.
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+pub struct Health {
+    /// How long it takes to reach a majority of the nodes, in microseconds.
+    pub round_trip_us: u32,
+    /// Whether it can lead.
+    pub fitness: Fitness,
+    /// Its limit for data, for each partition that it holds; 0 if it has none.
+    pub bytes_per_partition: u64,
+}
+
+/// Tag of the item with early replies.
+pub(crate) const EARLY_REPLIES: u8 = 19;
+
+/// Tag of the item with steps of a partial resynchronization.
+pub const STEPS: u8 = 17;
+
+/// Tag of the item that answers a request for a read index.
+pub(crate) const ANSWER: u8 = 18;
+
+/// Whether a node can lead.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Fitness {
+    /// It can.
+    #[default]
+    Fit,
+    /// It goes on with its partitions, but is given no others: a new term would wait for its disk, or for a long change
+    /// that it is applying.
+    Slow,
+    /// It hands its partitions over: it is about to stop, reaches no majority, or its log waits for disk space.
+    Leaving,
+    /// Its log takes no writes, or too slowly, or its topology is stale. Others take its partitions, since it may not be
+    /// able to hand them over.
+    Unable,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_transport_recognizes_grants() {
+        let message = Renewal::Granted(Grant::default()).encode();
+        assert_eq!(
+            message[LEASE.len()],
+            coterie_cluster::transport::LEASE_GRANT
+        );
+    }
+
+    fn item(tag: u8, number: u64, bytes: &[u8]) -> Item<'_> {
+        let (partition, term) = (PartitionId(number as u16), Term::from_bits(number));
+        let (end, database) = (LogOffset::from_u64(number), DatabaseId(number as u16));
+        match tag {
+            0 => Item::Change {
+                end,
+                version: Version(number),
+                partition,
+                database,
+                effects: bytes,
+            },
+            1 => Item::Start {
+                end,
+                partition,
+                body: bytes,
+            },
+            2 => Item::Fill(partition, term),
+            3 => Item::Piece {
+                partition,
+                term,
+                database,
+                range: (number, u64::MAX),
+                block: bytes,
+            },
+            4 => Item::Filled(partition, Position::new(term, end)),
+            _ => Item::Modes {
+                end,
+                version: Version(number),
+                partition,
+                body: bytes,
+            },
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn batches_round_trip(
+            end in any::<u64>(),
+            (synced, gap, caught_up) in any::<(bool, bool, bool)>(),
+            items in prop::collection::vec((0u8..6, any::<u64>(), prop::collection::vec(any::<u8>(), 0..30)), 0..6),
+        ) {
+            let mut body = Vec::new();
+            begin_batch(Epoch(3), Actor(7), &mut body);
+            let items: Vec<Item<'_>> = items.iter().map(|(tag, number, bytes)| item(*tag, *number, bytes)).collect();
+            items.iter().for_each(|item| item.put(&mut body));
+            let about = About { synced, gap, caught_up, everywhere: LogOffset::from_u64(end / 2) };
+            end_batch(LogOffset::from_u64(end), about, &mut body);
+            let batch = Batch::new(&body).unwrap();
+            prop_assert_eq!((batch.epoch, batch.actor, batch.end.to_u64()), (Epoch(3), Actor(7), end));
+            prop_assert_eq!(batch.about, about);
+            prop_assert_eq!(batch.collect::<Result<Vec<_>, _>>().unwrap(), items);
+        }
+
+        #[test]
+        fn fuzz_ordered_bodies(body in prop::collection::vec(any::<u8>(), 0..200)) {
+            if let Ok(batch) = Batch::new(&body) {
+                let _ = batch.count();
+            }
+            let _ = read_acknowledgement(&body);
+            let _ = (postcard::from_bytes::<Ask>(&body), postcard::from_bytes::<Answer>(&body));
+        }
+    }
+}
