@@ -10,9 +10,10 @@ use coterie_base::lock::Mutex;
 use coterie_base::test_hooks::random_range;
 use coterie_executor::batch::Batch;
 use coterie_executor::node::Node;
+use coterie_executor::pipeline::attempt;
 use coterie_executor::reply::Reply;
 use coterie_executor::session::{Origin, Session};
-use coterie_executor::{Pipeline, attempt, execute, execute_one};
+use coterie_executor::{Pipeline, execute, execute_one};
 use coterie_lua::digest_of;
 use coterie_protocol::{Frame, OwnedRequest, RespVersion};
 

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::node::Node;
-use coterie_executor::offload::Haste;
 use coterie_executor::{CommandError, CommandResult, working_memory};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request, RespVersion};

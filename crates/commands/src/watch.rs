@@ -1,12 +1,13 @@
 //! `COTERIE.WATCH`: returns the committed changes after a cursor.
 
 use coterie_base::offload::aside;
-use coterie_executor::blocking::{Absence, UNBLOCKED, ended};
 use coterie_executor::clients::blocked::End;
+use coterie_executor::reply::{self, limit};
 use coterie_executor::spec::{
     Argument, CommandSpec, Flags, Handler, command, integer, one_of, string,
 };
-use coterie_executor::{CommandError, Control, Deferred, reply, reply_limit};
+use coterie_executor::waiting::{Absence, UNBLOCKED, ended};
+use coterie_executor::{CommandError, Control, Deferred};
 use coterie_feeds::changes::Keys;
 use coterie_feeds::changes::watch::poll::{Timeout, poll};
 use coterie_feeds::changes::watch::{Selection, admit_key};
@@ -61,8 +62,8 @@ fn watch(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     };
     admit_key(&node, call.session, &selection)?;
     let cursor = request.arg(1).to_vec();
-    let (resp, limit) = (origin.resp, reply_limit::of_clients(&node.config.load()));
-    let encode = move |page: Page| reply_limit::build(resp, limit, |reply| page.write(reply));
+    let (resp, limit) = (origin.resp, limit::of_clients(&node.config.load()));
+    let encode = move |page: Page| limit::build(resp, limit, |reply| page.write(reply));
     Ok(Box::pin(async move {
         match poll(&node, &origin.client, selection, &cursor, timeout).await {
             Ok(page) if page.size() <= INLINE_BYTES => encode(page),

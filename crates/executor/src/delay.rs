@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_engine::transaction::loads::Load;
+use coterie_engine::transaction::long_commands::{End, Needs};
 use coterie_protocol::PartitionId;
 use coterie_replication::Peer;
 use coterie_replication::commit::waiters::Ticket;
 
 use crate::node::Node;
-use crate::node::long_commands::{End, Needs};
 use crate::telemetry::request_latency::Phase;
 
 /// Pause before a request is tried again whose partition is moving.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use coterie_base::working_memory::PoolExhausted;
 use coterie_disk::wal::NoRoom;
 
-use crate::blocking::Wait;
+use crate::call::wait::Wait;
 
 /// Result of a handler. `Ok` means that it has written its reply.
 pub type CommandResult = Result<(), CommandError>;
@@ -143,6 +143,10 @@ impl CommandError {
         CommandError::Line(Cow::Borrowed(line))
     }
 }
+
+/// Nothing was done, and the client may retry.
+pub const MOVING: CommandError =
+    CommandError::line("TRYAGAIN The partition is migrating to other replicas");
 
 #[cfg(test)]
 mod tests {

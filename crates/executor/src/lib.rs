@@ -24,7 +24,6 @@
 #![allow(rustdoc::private_intra_doc_links)]
 
 pub mod admission;
-pub mod attempt;
 pub mod batch;
 pub mod blocking;
 pub mod call;
@@ -33,29 +32,27 @@ pub mod clients;
 pub mod cluster;
 pub mod cold;
 pub mod commit;
+pub(crate) mod conditions;
 pub mod consensus;
+pub mod context;
 pub mod delay;
 pub mod digest;
 pub mod distributed;
-pub mod entry;
-pub(crate) mod error;
+pub mod error;
+pub mod extensions;
 pub mod feeds;
-mod flush;
 pub mod forward;
-pub mod interruption;
 pub mod local;
 pub mod messaging;
 pub mod metadata;
 pub mod node;
 pub mod offload;
 pub mod pipeline;
-pub mod prefetch;
 pub mod readiness;
-pub mod refusals;
 pub mod reply;
-pub mod reply_limit;
 pub mod retry;
 pub mod routing;
+pub mod scatter;
 pub mod session;
 pub mod spec;
 pub mod statistics;
@@ -63,16 +60,17 @@ pub mod table;
 pub mod telemetry;
 pub mod turns;
 pub mod upgrade;
+pub mod waiting;
 pub mod working_memory;
 
-pub use entry::{Pipeline, begin, execute, execute_one};
+pub use pipeline::entry::{Pipeline, begin, execute, execute_one};
 
 // What handlers of commands work with.
-pub use blocking::{Patience, Wait};
+pub use call::offload_policy::Haste;
+pub use call::wait::{Patience, Wait};
 pub use call::{Call, Control, Deferred};
 pub use commit::walked::Walked;
 pub use error::{CommandError, CommandResult};
-pub use offload::Haste;
 pub use spec::{
     Argument, Categories, CommandSpec, Docs, Flags, Handler, KeyFlags, KeySpec, Keys, Locks,
 };

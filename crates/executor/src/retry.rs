@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use coterie_disk::wal::NoRoom;
+use coterie_engine::transaction::long_commands::Needs;
 use coterie_protocol::Request;
 
 use crate::cold::delay::after_miss;
 use crate::delay::Delay;
 use crate::node::Node;
-use crate::node::long_commands::Needs;
 use crate::offload::needs;
 use crate::session::{Session, multi};
 use crate::spec::CommandSpec;

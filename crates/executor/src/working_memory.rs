@@ -11,8 +11,9 @@ use coterie_store::Weighed;
 use coterie_store::effect::Effect;
 use tokio::time::{Instant, timeout};
 
+use crate::call::size::request_bytes;
+use crate::cluster::time_limit::time_limit;
 use crate::delay::Delay;
-use crate::forward::time_limit::{request_bytes, time_limit};
 use crate::node::Node;
 use crate::session::Session;
 use crate::{CommandError, CommandResult};

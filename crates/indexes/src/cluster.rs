@@ -6,16 +6,14 @@ use std::time::Duration;
 use coterie_base::offload::aside;
 use coterie_base::test_hooks::plant;
 use coterie_base::working_memory::Reservation;
-use coterie_executor::forward::scatter::everywhere_within;
-use coterie_executor::forward::whole_partitions::WholePartitions;
+use coterie_executor::error::MOVING;
 use coterie_executor::node::Node;
-use coterie_executor::reply::Reply;
-use coterie_executor::routing::router::MOVING;
+use coterie_executor::reply::{Reply, limit};
 use coterie_executor::routing::whole_replica::WholeReplica;
+use coterie_executor::scatter::everywhere_within;
+use coterie_executor::scatter::whole_partitions::WholePartitions;
 use coterie_executor::session::Origin;
-use coterie_executor::{
-    CommandError, Control, Deferred, Walked, consensus, distributed, reply_limit,
-};
+use coterie_executor::{CommandError, Control, Deferred, Walked, consensus, distributed};
 use coterie_order::Term;
 use coterie_protocol::frame::{self, next_token};
 use coterie_protocol::text::parse_u64;
@@ -230,11 +228,11 @@ async fn index_with(node: &Node, id: u64) -> Result<Arc<LiveIndex>, CommandError
 fn encode(node: &Node, question: &Question, answer: Answer) -> Result<Vec<u8>, CommandError> {
     let mut memory = reservation(node);
     let encoded = question.encode(answer, &mut memory)?;
-    let limit = reply_limit::of_server(&node.config.load());
+    let limit = limit::of_server(&node.config.load());
     question
         .reserve(&mut memory, encoded.len())
         .map_err(refusal)?;
-    Ok(reply_limit::build(RespVersion::Resp2, limit, |reply| {
+    Ok(limit::build(RespVersion::Resp2, limit, |reply| {
         reply.array(1);
         reply.bulk(&encoded);
     }))

@@ -7,8 +7,9 @@ use coterie_base::lock::Mutex;
 use coterie_base::offload::aside;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::node::Node;
+use coterie_executor::reply::limit;
 use coterie_executor::session::Origin;
-use coterie_executor::{CommandError, CommandResult, Control, Deferred, reply_limit};
+use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{Request, RespVersion};
 use coterie_search::{CursorOptions, Query, Results};
@@ -131,7 +132,7 @@ pub(crate) fn open(
         ("SEARCH", cursor(results, 0)?),
         ("VSIM", cursor(by_vector, 0)?),
     ];
-    Ok(reply_limit::build(resp, limit, |reply| {
+    Ok(limit::build(resp, limit, |reply| {
         reply.map(cursors.len());
         for (name, cursor) in cursors {
             reply.simple(name);
@@ -207,7 +208,7 @@ impl Cursor {
             Some(unread) => (unread.load((node, origin), index, count).await).map(Some),
             None => Ok(None),
         };
-        let form = (origin.resp, reply_limit::of_clients(&node.config.load()));
+        let form = (origin.resp, limit::of_clients(&node.config.load()));
         if !matches!(page, Ok(Some(Page { is_large: true, .. }))) {
             return self.reply(node, index, page, form);
         }
@@ -289,10 +290,7 @@ pub fn read(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError
         })));
     }
     let mut cursor = index.cursors.take_to_read(id, page_rows, call.now_ms)?;
-    let form = (
-        call.reply.version(),
-        reply_limit::of_clients(&node.config.load()),
-    );
+    let form = (call.reply.version(), limit::of_clients(&node.config.load()));
     let count = cursor.page_rows;
     let page = cursor
         .unread()

@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_executor::node::Node;
-use coterie_executor::{CommandError, CommandResult, Control, reply_limit};
+use coterie_executor::reply::limit;
+use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_protocol::RespVersion;
 use coterie_search::Status;
 
@@ -38,7 +39,7 @@ pub fn reply(
         documents: Some(count.documents),
     };
     let contents = index.contents_from(node, 0, pace)?;
-    Ok(reply_limit::build(resp, limit, |reply| {
+    Ok(limit::build(resp, limit, |reply| {
         contents.index.write_info(&status, reply);
     }))
 }

@@ -53,10 +53,11 @@ use std::sync::atomic::AtomicU64;
 use arc_swap::ArcSwap;
 use coterie_base::lock::{Mutex, place};
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
+use coterie_executor::CommandError;
 use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::metadata::indexes::{Catalog, IndexName, Indexer, Lexicon, StoredIndex};
 use coterie_executor::node::Node;
-use coterie_executor::{CommandError, reply_limit};
+use coterie_executor::reply::limit;
 use coterie_protocol::{DatabaseId, ReplyWriter, RespVersion};
 use coterie_search::{Definition, Index, Synonyms};
 use hashbrown::HashSet;
@@ -265,7 +266,7 @@ fn build_reply(
     let mut reply = ReplyWriter::with_limit(&mut out, resp, limit).within(&mut memory);
     write(&mut reply);
     match reply.has_overflowed() {
-        true => reply_limit::overflow_error(resp, &mut memory),
+        true => limit::overflow_error(resp, &mut memory),
         false => out,
     }
 }

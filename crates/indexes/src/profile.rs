@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_executor::node::Node;
-use coterie_executor::reply::Reply;
-use coterie_executor::{CommandError, Control, Deferred, reply_limit};
+use coterie_executor::reply::{Reply, limit};
+use coterie_executor::{CommandError, Control, Deferred};
 use coterie_protocol::{OwnedRequest, Request, RespVersion};
 use coterie_search::{Command, Definition, Index, Profiling, Query, Scope, Settings};
 use tokio::time::Instant;
@@ -83,7 +83,7 @@ async fn run(
     let results = asker.ask(query.into(), None).await?;
     let (elapsed, limit) = (
         began.elapsed(),
-        reply_limit::of_clients(&asker.node.config.load()),
+        limit::of_clients(&asker.node.config.load()),
     );
     if let Some(error) = [&shards, &results]
         .into_iter()
@@ -157,7 +157,7 @@ impl ProfileQuestion {
         };
         let profile = index.profile(&self.query, scope, &profiling);
         let profile = profile.map_err(|error| pace.explain(error))?;
-        let limit = reply_limit::of_server(&node.config.load());
+        let limit = limit::of_server(&node.config.load());
         let report = build_reply(node, (self.resp, limit), |reply| profile.write(reply));
         let mut memory = reservation(node);
         memory.try_grow(report.len()).map_err(refusal)?;

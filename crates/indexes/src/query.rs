@@ -7,10 +7,11 @@ use std::sync::Arc;
 use coterie_base::offload::aside;
 use coterie_config::{Config, OnTimeout};
 use coterie_executor::node::Node;
+use coterie_executor::reply::limit;
 use coterie_executor::routing::router::SPREAD;
 use coterie_executor::routing::whole_replica::WholeReplica;
 use coterie_executor::session::Origin;
-use coterie_executor::{CommandError, CommandResult, Control, Deferred, consensus, reply_limit};
+use coterie_executor::{CommandError, CommandResult, Control, Deferred, consensus};
 use coterie_protocol::{OwnedRequest, RespVersion};
 use coterie_replication::commit::waiters::Ticket;
 use coterie_search::{Command, Query, SpellCheck};
@@ -123,7 +124,7 @@ impl Asker {
             return cursors::open_with_keys((node, origin), &inquiry, query, answers).await;
         }
         let finish = Finish {
-            limit: reply_limit::of_clients(&node.config.load()),
+            limit: limit::of_clients(&node.config.load()),
             node: node.clone(),
             index: inquiry.index,
             question: inquiry.question,
@@ -213,7 +214,7 @@ fn in_transaction(
         index,
         question,
         resp,
-        limit: reply_limit::of_server(&config),
+        limit: limit::of_server(&config),
         began,
         deadline,
     };

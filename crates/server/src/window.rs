@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use coterie_executor::prefetch::{Prepared, locate, prepare};
+use coterie_executor::pipeline::prefetch::{Prepared, locate, prepare};
 use coterie_executor::spec::Handler;
 use coterie_protocol::{DatabaseId, Limits, ProtocolError, Request, Scanner};
 use coterie_store::{PREFETCH_KEYS, Prefetch, Store};

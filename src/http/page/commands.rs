@@ -9,7 +9,7 @@ use axum::extract::State;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use coterie_base::lock::Mutex;
 use coterie_executor::clients::Client;
-use coterie_executor::reply_limit::TOO_LARGE;
+use coterie_executor::reply::limit::TOO_LARGE;
 use coterie_feeds::changes::watch;
 use coterie_protocol::{OwnedRequest, frame};
 use coterie_server::api::console::REPLY_BYTES_MAX;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::offload::try_aside;
 use coterie_executor::admission::region::check_primary;
-use coterie_executor::admission::resources::OUT_OF_MEMORY;
+use coterie_executor::call::size::OUT_OF_MEMORY;
 use coterie_executor::node::Node;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_rdb::file::{FileReader, Item};

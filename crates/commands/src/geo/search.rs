@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use coterie_executor::offload::Haste;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::WorkingSet;
 use coterie_executor::{Call, CommandError, CommandResult};

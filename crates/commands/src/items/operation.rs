@@ -1,6 +1,6 @@
 //! Parses an operation on one item, and checks its conditions.
 
-use coterie_executor::offload::Haste;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::{CommandError, CommandResult};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::{parse_i64, parse_u64};

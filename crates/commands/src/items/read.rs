@@ -1,6 +1,6 @@
 //! Reads items: `ITEM.GET` and `ITEM.RANGE`.
 
-use coterie_executor::offload::Haste;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::ReplyWriter;
 use coterie_store::Field;

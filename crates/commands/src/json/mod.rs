@@ -9,9 +9,9 @@ use coterie_base::working_memory::{Consumer, Overdraft};
 use coterie_engine::Transaction;
 use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::node::Node;
+use coterie_executor::reply::limit;
 use coterie_executor::{
-    Call, CommandError, CommandResult, Control, Haste, reply_limit, table as command_table,
-    working_memory,
+    Call, CommandError, CommandResult, Control, Haste, table as command_table, working_memory,
 };
 use coterie_json::commands::{self, Change, Documents, Error, Growth, Handler, Write};
 use coterie_json::{Budget, Document, Exhausted, JsonType};
@@ -79,7 +79,7 @@ fn run_on(
     let budget = match is_shared {
         true => Budget::short(),
         false => Budget::full()
-            .with_text_limit(reply_limit::of_server(&call.node.config.load()))
+            .with_text_limit(limit::of_server(&call.node.config.load()))
             .with_memory(
                 call.node
                     .engine

@@ -6,7 +6,7 @@ mod transfer;
 use std::collections::BTreeSet;
 
 use coterie_base::events::EventClasses;
-use coterie_executor::routing::router::MOVING;
+use coterie_executor::error::MOVING;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;

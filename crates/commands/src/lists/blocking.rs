@@ -1,6 +1,6 @@
 //! List commands that can wait for an element: `BLPOP`, `BRPOP`, `BLMPOP`, `BLMOVE`, `BRPOPLPUSH`.
 
-use coterie_executor::blocking::Wait;
+use coterie_executor::call::wait::Wait;
 use coterie_executor::{Call, CommandResult};
 use coterie_store::Kind;
 

@@ -1,9 +1,10 @@
 //! Commands on the ends of a list: `LPUSH`, `LPOP` and similar ones.
 
 use coterie_base::events::EventClasses;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::cold::shelves::Loader;
 use coterie_executor::node::Node;
-use coterie_executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::offload::BULK_BYTES;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::check_reply;
 use coterie_executor::{Call, CommandError, CommandResult};

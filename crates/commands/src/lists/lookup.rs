@@ -1,7 +1,8 @@
 //! Commands that read lists: `LLEN`, `LRANGE`, `LINDEX`, `LPOS`.
 
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::cold::shelves::{Direction, Loader};
-use coterie_executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::offload::BULK_BYTES;
 use coterie_executor::working_memory::WorkingSet;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;

@@ -1,8 +1,8 @@
 //! `HSCAN`, `SSCAN`, `ZSCAN`: return the elements of a collection, a few with each call.
 
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::node::Node;
-use coterie_executor::offload::Haste;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::{ReplyWriter, Request};

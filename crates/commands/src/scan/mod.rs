@@ -15,15 +15,15 @@ use std::time::Duration;
 
 use coterie_executor::call::at_once;
 use coterie_executor::clients::reply_memory::ReplyMemory;
+use coterie_executor::cluster::time_limit::time_limit;
 use coterie_executor::distributed::{await_prepared, may_have_prepared};
-use coterie_executor::forward::scatter::{self, Share, replies_of};
-use coterie_executor::forward::time_limit::time_limit;
-use coterie_executor::forward::whole_partitions::WholePartitions;
+use coterie_executor::error::MOVING;
 use coterie_executor::node::Node;
-use coterie_executor::reply::{Refusal, Status, encoded, error};
-use coterie_executor::routing::router::MOVING;
+use coterie_executor::reply::{Refusal, Status, encoded, error, limit};
+use coterie_executor::scatter::whole_partitions::WholePartitions;
+use coterie_executor::scatter::{self, Share, replies_of};
 use coterie_executor::session::Origin;
-use coterie_executor::{CommandError, Control, Deferred, Walked, reply_limit};
+use coterie_executor::{CommandError, Control, Deferred, Walked};
 use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
@@ -100,8 +100,8 @@ fn keys_here(control: &Control<'_, '_>) -> Deferred {
 fn limit_of(control: &Control<'_, '_>) -> usize {
     let config = control.node.config.load();
     match control.transaction {
-        Some(_) => reply_limit::of_server(&config),
-        None => reply_limit::of_clients(&config),
+        Some(_) => limit::of_server(&config),
+        None => limit::of_clients(&config),
     }
 }
 
@@ -128,7 +128,7 @@ async fn names<V: View>(
     }
     reply.end_array(start, found);
     match reply.has_overflowed() {
-        true => reply_limit::overflow_error(resp, &mut memory),
+        true => limit::overflow_error(resp, &mut memory),
         false => out,
     }
 }
@@ -292,9 +292,9 @@ impl Slice {
             turn.end_if_long().await;
         }
         if names.has_overflowed() {
-            return reply_limit::overflow_error(self.resp, &mut memory);
+            return limit::overflow_error(self.resp, &mut memory);
         }
-        reply_limit::build(self.resp, self.limit, |reply| {
+        limit::build(self.resp, self.limit, |reply| {
             reply.reserve(names.len() + 64);
             reply.array(2);
             reply.bulk_display(walk.cursor());
@@ -472,7 +472,7 @@ fn concatenate(replies: Vec<Vec<u8>>, resp: RespVersion, limit: usize) -> Vec<u8
         count += length.max(0) as usize;
         elements.push(&reply[end + 1..]);
     }
-    reply_limit::build(resp, limit, |reply| {
+    limit::build(resp, limit, |reply| {
         reply.array(count);
         elements.iter().for_each(|part| reply.raw(part));
     })

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use coterie_executor::call::at_once;
-use coterie_executor::forward::scatter::{self, Share};
 use coterie_executor::node::Node;
 use coterie_executor::reply::encoded;
+use coterie_executor::scatter::{self, Share};
 use coterie_executor::session::Origin;
 use coterie_executor::{CommandError, Control, Deferred};
 use coterie_protocol::text::parse_i64;

@@ -9,7 +9,8 @@ use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::forward::scripts::NO_SCRIPT;
 use coterie_executor::local::transaction::Unit;
 use coterie_executor::node::Node;
-use coterie_executor::{CommandError, reply_limit, table};
+use coterie_executor::reply::limit;
+use coterie_executor::{CommandError, table};
 use coterie_lua::{Digest, Ended, Interpreter, MayGoOn, Run, digest_of};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
@@ -178,7 +179,7 @@ pub fn run_in(
     let is_out_of_memory = node.is_out_of_memory(config);
     let limit = Duration::from_millis(config.lua_time_limit.max(1));
     let watched = node.scripts.watch(limit);
-    let excused = unit.remote.as_ref().map(|it| it.excused.clone());
+    let excused = unit.remote.as_ref().map(|it| it.excused());
     IS_MOVING.set(false);
     let moves_at = unit.moves_at;
     let may_go_on: MayGoOn = std::rc::Rc::new(move || {
@@ -226,7 +227,7 @@ pub fn run_in(
             Ok(())
         }
         Ok(()) if has_overflowed => {
-            reply_limit::replace(out, start);
+            limit::replace(out, start);
             Ok(())
         }
         Ok(()) => Ok(()),

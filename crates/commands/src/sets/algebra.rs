@@ -1,7 +1,8 @@
 //! Intersections, unions and differences of sets.
 
 use coterie_base::events::EventClasses;
-use coterie_executor::offload::{BULK_BYTES, Haste};
+use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::offload::BULK_BYTES;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::WorkingSet;
 use coterie_executor::{Call, CommandError, CommandResult};

@@ -1,7 +1,7 @@
 //! Commands on members: `SADD`, `SREM`, `SISMEMBER`, `SSCAN` and similar ones.
 
 use coterie_base::events::EventClasses;
-use coterie_executor::offload::Haste;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::{Call, CommandResult};
 use coterie_store::effect::Effect;
 use coterie_store::{Kind, SetView};

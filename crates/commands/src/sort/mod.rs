@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 
 use coterie_base::events::EventClasses;
 use coterie_engine::Transaction;
+use coterie_executor::reply::limit;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::{WorkingSet, reserve};
-use coterie_executor::{Call, CommandError, CommandResult, reply_limit};
+use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::{DatabaseId, Request};
 use coterie_store::effect::Kind;
 use coterie_store::{Entry, Position, Text};
@@ -139,7 +140,7 @@ fn answer(call: &mut Call<'_, '_>, options: &Options<'_>) -> CommandResult {
             // Only patterns can make the result larger than the data.
             let limit = match options.get.is_empty() {
                 true => usize::MAX,
-                false => reply_limit::of_server(&call.node.config.load()),
+                false => limit::of_server(&call.node.config.load()),
             };
             let memory = &mut WorkingSet::new(call.node);
             let values = copies(values, limit, memory)?;

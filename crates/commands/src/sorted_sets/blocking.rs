@@ -1,6 +1,6 @@
 //! Sorted set commands that can wait for a member: `BZPOPMIN`, `BZPOPMAX`, `BZMPOP`.
 
-use coterie_executor::blocking::Wait;
+use coterie_executor::call::wait::Wait;
 use coterie_executor::spec::Positions;
 use coterie_executor::{Call, CommandResult};
 use coterie_protocol::Request;

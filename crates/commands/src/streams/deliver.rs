@@ -4,10 +4,11 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use coterie_base::working_memory::SMALL_BYTES;
-use coterie_executor::blocking::Patience;
+use coterie_executor::call::wait::Patience;
 use coterie_executor::cold::shelves::{Direction, Loader};
+use coterie_executor::reply::limit;
 use coterie_executor::working_memory::check_reply;
-use coterie_executor::{Call, CommandError, CommandResult, Haste, reply_limit};
+use coterie_executor::{Call, CommandError, CommandResult, Haste};
 use coterie_protocol::ReplyWriter;
 use coterie_store::{Group, Kind, Pending, PendingState, Shelved, StreamId, StreamView, Weighed};
 
@@ -225,7 +226,7 @@ impl Delivery<'_> {
         if reply.has_overflowed() {
             // This fails the reply of the call too, before the entries count as delivered.
             call.reply.append(reply);
-            return Err(reply_limit::stop());
+            return Err(limit::stop());
         }
         if let bytes @ 1.. = call.transaction.reply_room(reply.len()) {
             call.reserve_bytes(bytes)?;

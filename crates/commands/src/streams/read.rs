@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use coterie_executor::blocking::{Patience, Wait};
+use coterie_executor::call::wait::{Patience, Wait};
 use coterie_executor::cold::shelves::Direction;
 use coterie_executor::spec::Positions;
 use coterie_executor::{Call, CommandError, CommandResult};

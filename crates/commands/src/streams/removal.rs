@@ -1,8 +1,8 @@
 //! The entries that trimming removes from a stream, with regard to its consumer groups.
 
 use coterie_config::Config;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::cold::shelves::Direction;
-use coterie_executor::offload::Haste;
 use coterie_executor::{CommandError, CommandResult};
 use coterie_store::{Shelved, StreamId, StreamView};
 

@@ -1,8 +1,8 @@
 //! Comparisons with the string at a key, and the commands that need nothing else: `DIGEST`, `DELEX`, `DELIFEQ`.
 
 use coterie_base::events::EventClasses;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::digest::{DIGEST_DIGITS, digest_digits};
-use coterie_executor::offload::Haste;
 use coterie_executor::{Call, CommandError, CommandResult, KeyFlags};
 use coterie_protocol::Request;
 use coterie_store::effect::Effect;

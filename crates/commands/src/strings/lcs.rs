@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_base::working_memory::Reservation;
 use coterie_engine::{Scope, Transaction};
 use coterie_executor::node::Node;
+use coterie_executor::routing::distributed::takes_over;
 use coterie_executor::{
     CommandError, Control, Deferred, Haste, cold, distributed, reply, working_memory,
 };
@@ -82,7 +83,7 @@ pub fn lcs(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     });
     if one != other
         && control.transaction.is_none()
-        && distributed::takes_over(control.node, &control.session.origin, control.request)
+        && takes_over(control.node, &control.session.origin, control.request)
     {
         return Ok(distributed::execute(
             control.node,

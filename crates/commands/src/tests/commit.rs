@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use coterie_executor::attempt::attempt;
 use coterie_executor::batch::Batch;
 use coterie_executor::messaging::messages::deliver;
 use coterie_executor::node::Node;
+use coterie_executor::pipeline::attempt::attempt;
 use coterie_executor::reply::Replies;
 use coterie_executor::session::Session;
 use coterie_executor::{Pipeline, begin, execute_one};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use coterie_executor::Haste;
-use coterie_executor::attempt::{Outcome, attempt};
 use coterie_executor::batch::Batch;
 use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
+use coterie_executor::pipeline::attempt::{Outcome, attempt};
 use coterie_protocol::OwnedRequest;
 
 use super::{durable_node, session};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use coterie_executor::attempt::Context;
 use coterie_executor::batch::Batch;
+use coterie_executor::context::Context;
 use coterie_executor::node::Node;
 use coterie_executor::pipeline::FrontEnd;
 use coterie_executor::session::Session;

@@ -9,18 +9,18 @@ use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
 use coterie_executor::admission::{Source, admit};
-use coterie_executor::distributed::{self, SEEN};
+use coterie_executor::distributed::SEEN;
 use coterie_executor::forward::scripts;
-use coterie_executor::forward::whole_partitions::WholePartitions;
 use coterie_executor::local::transaction::Opening;
 use coterie_executor::node::Node;
 use coterie_executor::reply::{Replies, encoded, write_error};
-use coterie_executor::routing::router::{
-    CROSS_SLOT, NO_KEY, SPREAD, is_about_data, is_about_keys, may_lock_any,
-};
+use coterie_executor::routing::distributed;
+use coterie_executor::routing::router::{CROSS_SLOT, SPREAD, is_about_data, may_lock_any};
+use coterie_executor::scatter::whole_partitions::WholePartitions;
 use coterie_executor::session::multi::{Queue, Seen, UNIT, WATCHED, Watched, watched_state};
 use coterie_executor::session::{Origin, Session, track_read};
 use coterie_executor::spec::CommandSpec;
+use coterie_executor::spec::routing_keys::{NO_KEY, is_about_keys};
 use coterie_executor::statistics::{count_errors_within, finish_forwarded, show_script};
 use coterie_executor::{
     Call, CommandError, CommandResult, Deferred, Pipeline, begin, execute_one, table,

@@ -6,8 +6,8 @@ use coterie_executor::admission::Source;
 use coterie_executor::cold::delay::forbid_misses;
 use coterie_executor::local::transaction::{Opening, Reach, Unit, later_bytes};
 use coterie_executor::node::Node;
+use coterie_executor::reply::limit::{self, Budget};
 use coterie_executor::reply::write_error;
-use coterie_executor::reply_limit::{self, Budget};
 use coterie_executor::routing::router::may_lock_any;
 use coterie_executor::session::ReplyMode;
 use coterie_executor::session::multi::{Queue, Watched};
@@ -209,7 +209,7 @@ async fn complete(
 ) -> Vec<u8> {
     let mut reply = Vec::with_capacity(written.len() + 64 * later.len());
     let mut copied = 0;
-    let limit = reply_limit::of_clients(&node.config.load());
+    let limit = limit::of_clients(&node.config.load());
     let mut replies = Budget::new(limit.saturating_sub(written.len()));
     for (at, pending) in later {
         reply.extend_from_slice(&written[copied..at - start]);

@@ -9,8 +9,9 @@ mod table;
 use std::sync::Arc;
 
 use coterie_engine::Scope;
+use coterie_executor::batch::held::Named;
 use coterie_executor::local::transaction::Opening;
-use coterie_executor::offload::narrowing::{self, Named};
+use coterie_executor::offload::narrowing;
 use coterie_executor::session::multi::{Seen, Watched};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::{ReplyWriter, Request};

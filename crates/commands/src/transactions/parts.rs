@@ -8,11 +8,11 @@ use std::future::ready;
 use std::sync::Arc;
 
 use coterie_executor::batch::Batch;
-use coterie_executor::local::run;
 use coterie_executor::local::transaction::Opening;
 use coterie_executor::node::Node;
+use coterie_executor::pipeline::handlers::run;
+use coterie_executor::reply::limit::Budget;
 use coterie_executor::reply::{encoded, write_error};
-use coterie_executor::reply_limit::Budget;
 use coterie_executor::routing::router::is_about_data;
 use coterie_executor::session::multi::{Queue, Queued};
 use coterie_executor::session::{Message, Origin, Session};

@@ -20,8 +20,8 @@ use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::{OwnedRequest, Request};
 
 use crate::CommandError;
-use crate::attempt::{Context, Found};
 use crate::batch::Batch;
+use crate::context::{Context, Found};
 use crate::delay::Delay;
 use crate::metadata::lease::MetadataState;
 use crate::node::Node;

@@ -6,24 +6,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
-use coterie_protocol::{Actor, Epoch, OwnedRequest};
+use coterie_protocol::{Actor, Epoch};
 use coterie_replication::{Operation, Peer};
-use coterie_store::{Half, Kind};
+use coterie_store::Half;
 use tokio::time::sleep;
 
-use super::park::{Parked, ended};
-use super::places::{AWAIT_MAX, Answer, UNTIL_TURN, Verb, as_parked};
-use super::writes;
-use crate::admission::permissions;
-use crate::clients::blocked::{Interest, Waiting};
+use super::park::Parked;
+use super::places::{AWAIT_MAX, UNTIL_TURN, as_parked};
+use crate::call::size::request_bytes;
+use crate::cluster::time_limit::{time_limit, tolerance};
 use crate::forward::eventual::{RETRY_AFTER, TRIES_MAX};
 use crate::forward::linearizable::{told_last, unanswered};
-use crate::forward::time_limit::{answer_within, request_bytes, time_limit, tolerance};
-use crate::node::Node;
+use crate::forward::time_limit::answer_within;
 use crate::reply::{Refusal, Reply, Status, error};
 use crate::routing::leader::partition_of;
 use crate::routing::router::Way;
-use crate::session::{Origin, Session};
+use crate::session::Session;
+use crate::waiting::message::{Answer, Verb};
+use crate::waiting::{Absence, ended, writes};
 use crate::{CommandError, forward};
 
 /// Time beyond [`AWAIT_MAX`] after which a node that has not answered is considered lost.
@@ -34,36 +34,6 @@ pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Maximum number of times that a request is sent on while its partition gets another leader.
 pub(super) const LEADER_TRIES_MAX: u8 = 250;
-
-/// Registration of a client, at its own node, while it waits at another one.
-pub struct Absence(Waiting);
-
-impl Absence {
-    pub fn of(node: &Node, origin: Origin, request: OwnedRequest) -> Self {
-        Absence(node.blocked.add(Interest {
-            origin,
-            request,
-            kind: Kind::String,
-            keys: Vec::new(),
-        }))
-    }
-
-    /// Returns the reply for a client that has lost its permission while it waited. Only its own node knows its user.
-    pub fn refusal(&self, node: &Node) -> Option<Vec<u8>> {
-        let Interest {
-            origin, request, ..
-        } = self.0.interest();
-        let denied =
-            permissions::admit_unblocked(node, &Session::of(origin.clone()), request.request())
-                .err()?;
-        Some(error(origin.resp, &denied.to_line()))
-    }
-
-    /// Returns the registration, which wakes the client.
-    pub fn waiting(&self) -> &Waiting {
-        &self.0
-    }
-}
 
 /// A place in another node's queues, given up on drop.
 struct Place<'p> {

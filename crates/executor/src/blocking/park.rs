@@ -11,9 +11,10 @@ use coterie_replication::{Operation, Peer};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::attempt::{Attempt, Resumed};
-use super::elsewhere::{Absence, LEADER_TRIES_MAX, RECONNECT_PAUSE, wait_there};
+use super::elsewhere::{LEADER_TRIES_MAX, RECONNECT_PAUSE, wait_there};
 use super::queued::{Queued, way_of};
-use super::{Answer, Patience, nothing, outlasts, serve};
+use super::serve;
+use crate::call::wait::Patience;
 use crate::clients::blocked::{End, Interest, Waiting, Wake};
 use crate::clients::outstanding::IfDiscarded;
 use crate::clients::turns::Taken;
@@ -24,9 +25,9 @@ use crate::reply::{Reply, Status, error};
 use crate::routing::leader::reaches_majorities;
 use crate::routing::router::Way;
 use crate::session::{Origin, Session};
+use crate::waiting::message::Answer;
+use crate::waiting::{Absence, UNBLOCKED, ended, nothing, outlasts, until};
 use crate::{CommandError, Deferred, commit, distributed};
-
-pub const UNBLOCKED: &[u8] = b"UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// Place where a client waits.
 enum Placed {
@@ -368,26 +369,4 @@ enum Turn {
     Over(End),
     Nothing,
     Elsewhere,
-}
-
-/// Waits until a deadline; forever if there is none.
-pub async fn until(deadline: Option<Instant>) {
-    match deadline {
-        // Boxed, so that a wait without a deadline keeps no room for a timer.
-        Some(deadline) => Box::pin(tokio::time::sleep_until(deadline)).await,
-        None => std::future::pending().await,
-    }
-}
-
-/// Waits until the client's own node ends its waiting at another node.
-pub async fn ended(absence: &Absence, deadline: Option<Instant>) -> End {
-    loop {
-        tokio::select! {
-            biased;
-            wake = absence.waiting().woken() => if let Wake::Ended(end) = wake {
-                return end;
-            },
-            () = until(deadline) => return End::TimedOut,
-        }
-    }
 }

@@ -6,14 +6,15 @@ use coterie_engine::PlaceId;
 use coterie_protocol::DatabaseId;
 use coterie_store::{Entry, Kind};
 
-use super::Patience;
 use super::attempt::{Attempt, Resumed};
+use crate::call::wait::Patience;
 use crate::clients::blocked::{Claim, Waiter};
 use crate::distributed::awaited;
 use crate::node::Node;
 use crate::session::Session;
 use crate::spec::Flags;
 use crate::table::{self, Registry};
+use crate::waiting::expect_expiry;
 
 /// Maximum number of clients that are served before the thread continues its own work. Those for which there is nothing don't
 /// count: the next turn begins with them again, and would never get past them.
@@ -86,14 +87,6 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
         if !serve_one(node, &waiter, key, left) {
             return;
         }
-    }
-}
-
-/// Has the clients that wait for a stream served when it expires, since its groups end with it.
-pub fn expect_expiry(node: &Node, database: DatabaseId, key: &[u8], entry: Option<&Entry>) {
-    let stream = entry.filter(|it| it.kind() == Kind::Stream);
-    if let Some(at_ms) = stream.and_then(Entry::expire_at) {
-        (node.engine.waited_keys()).expect_expiry(database, key, at_ms);
     }
 }
 

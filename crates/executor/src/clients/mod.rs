@@ -78,7 +78,7 @@ pub struct Client {
     /// Whether it is disconnected because of `client-output-buffer-limit`.
     pub is_too_slow: AtomicBool,
     /// The state that features keep for this client.
-    pub extensions: crate::node::extensions::Extensions,
+    pub extensions: crate::extensions::Extensions,
     /// The counts of its registry.
     counts: OnceLock<Arc<StateCounts>>,
     /// Whether they include it. It changes under the lock of the details.

@@ -11,6 +11,7 @@ mod mode;
 pub mod ports;
 mod serving;
 mod slots;
+pub mod time_limit;
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -3,13 +3,13 @@
 use coterie_disk::tier::ReadError;
 use coterie_engine::Transaction;
 use coterie_engine::transaction::loads::Missing;
+use coterie_engine::transaction::long_commands::End;
 use coterie_protocol::Request;
 use coterie_store::value::cold::ColdError;
 
 use super::{miss, unreadable};
 use crate::delay::Delay;
 use crate::node::Node;
-use crate::node::long_commands::End;
 use crate::offload::needs;
 use crate::session::Session;
 use crate::{CommandError, CommandResult, CommandSpec, Haste};
@@ -19,7 +19,7 @@ const LOADS_MAX: u8 = 3;
 /// The same for a request that can't be offloaded, and would block its thread.
 const LOADS_IN_PLACE_MAX: u8 = 32;
 /// Size of one load. Only a few long commands run at a time, which bounds the memory of larger ones.
-pub(super) const LOAD_BYTES_MAX: usize = 1 << 20;
+pub(crate) const LOAD_BYTES_MAX: usize = 1 << 20;
 
 /// Returns what the next attempt waits for.
 pub(crate) fn after_miss(

@@ -3,7 +3,7 @@
 //! A value that is not in memory ends the attempt with a *miss*. [`delay`] decides how the next attempt gets it, and
 //! [`ahead`] adds the values of the commands that follow.
 
-pub mod ahead;
+pub(crate) mod ahead;
 pub mod chunks;
 pub mod delay;
 pub mod shelves;
@@ -32,7 +32,11 @@ const TOO_MUCH: CommandError = CommandError::line(
 
 /// Calls `visit` for each key whose value a command uses.
 #[inline]
-fn for_each_value<'r>(spec: &CommandSpec, request: Request<'r>, visit: impl FnMut(&'r [u8])) {
+pub(crate) fn for_each_value<'r>(
+    spec: &CommandSpec,
+    request: Request<'r>,
+    visit: impl FnMut(&'r [u8]),
+) {
     let is_used =
         |flags: KeyFlags| !flags.intersects(KeyFlags::OW | KeyFlags::METADATA | KeyFlags::NOT_KEY);
     match spec.key_specs {

@@ -16,7 +16,7 @@ use crate::{Call, CommandError, CommandResult};
 /// How often a whole value is in memory while a command copies it: loaded, encoded, logged and applied.
 const COPIES: usize = 4;
 
-pub(super) const TOO_LONG: CommandError = CommandError::line(
+pub(crate) const TOO_LONG: CommandError = CommandError::line(
     "OOM This command needs the whole value, which is too large for the memory of this machine. Work on ranges, or rename it within its hash tag while 'change-log-size' is off.",
 );
 
@@ -39,8 +39,8 @@ pub enum Direction {
 /// Loads shelves while a view borrows the transaction. Its errors are a miss, an unreadable shelf, or too many for memory.
 #[derive(Clone, Copy)]
 pub struct Loader<'n> {
-    pub(super) node: &'n Node,
-    pub(super) may_block: bool,
+    pub(crate) node: &'n Node,
+    pub(crate) may_block: bool,
 }
 
 impl<'c> Call<'c, '_> {
@@ -151,7 +151,7 @@ impl Loader<'_> {
     }
 
     /// Fails a long command if the loaded shelves fill the memory.
-    pub(super) fn check_loaded(self) -> CommandResult {
+    pub(crate) fn check_loaded(self) -> CommandResult {
         let source = self
             .node
             .engine

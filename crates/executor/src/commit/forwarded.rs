@@ -7,14 +7,14 @@ use coterie_protocol::{Request, frame};
 use coterie_store::Half;
 use tokio::time::Instant;
 
+use crate::call::size::request_bytes;
 use crate::clients::outstanding::{Forward, Outstanding};
 use crate::clients::reply_memory::TINY_BYTES;
 use crate::forward::batch_replies::BatchReplies;
-use crate::forward::time_limit::request_bytes;
 use crate::forward::{eventual, linearizable};
 use crate::node::Node;
+use crate::reply::limit::{self, Budget};
 use crate::reply::{Edit, error, error_line};
-use crate::reply_limit::{self, Budget};
 use crate::session::Origin;
 use crate::session::multi::is_unit_request;
 use crate::statistics::count_forwarded_errors;
@@ -23,7 +23,7 @@ use crate::working_memory;
 
 /// Size of the replies from which a connection sends them before it collects more. It is the smallest `max-reply-size`, so
 /// the replies of a part never use that up.
-pub(super) const PART_BYTES: usize = reply_limit::LIMIT_MIN as usize;
+pub(crate) const PART_BYTES: usize = limit::LIMIT_MIN as usize;
 
 /// Returns whether a reply may be an array with errors in it.
 fn may_have_errors(reply: &[u8]) -> bool {
@@ -35,15 +35,15 @@ fn note_errors(node: &Node, origin: &Origin, request: Request<'_>, reply: &[u8])
     count_forwarded_errors(node, origin, request, reply);
     if !origin.internal
         && is_unit_request(request)
-        && frame::elements(reply).is_some_and(|all| all.contains(&reply_limit::TOO_LARGE))
+        && frame::elements(reply).is_some_and(|all| all.contains(&limit::TOO_LARGE))
     {
-        reply_limit::enforce(node, &origin.client);
+        limit::enforce(node, &origin.client);
     }
 }
 
 /// How a caller takes its replies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Delivery {
+pub(crate) enum Delivery {
     AtOnce,
     InParts,
     /// In parts, but there is no room for another, so no more requests may be executed.
@@ -71,7 +71,7 @@ impl Kind {
 }
 
 /// The limits and the working memory of collected replies that the caller gets together.
-pub(super) struct Collected {
+pub(crate) struct Collected {
     delivery: Delivery,
     /// Size of the replies that the caller has already.
     written_bytes: usize,
@@ -90,8 +90,8 @@ impl Collected {
             memory: None,
             budget: Budget::new(match origin.proxied {
                 // The caller gets all replies at once.
-                true => reply_limit::of_server(&config).saturating_sub(written_bytes),
-                false => reply_limit::of_clients(&config),
+                true => limit::of_server(&config).saturating_sub(written_bytes),
+                false => limit::of_clients(&config),
             }),
         }
     }
@@ -133,7 +133,7 @@ impl Collected {
                     .room_for_replies(&node.config.load())
                     .is_some_and(|room| excess > room)
                 {
-                    return reply_limit::DROPPED.to_vec();
+                    return limit::DROPPED.to_vec();
                 }
                 memory.resize(bytes);
             } else {
@@ -154,7 +154,7 @@ impl Collected {
 }
 
 /// The forwarded requests of a pipeline whose replies have yet to be collected.
-pub(super) struct Collector {
+pub(crate) struct Collector {
     batches: Vec<BatchReplies>,
     singles: std::vec::IntoIter<Forward>,
     /// Number of requests whose replies were collected.

@@ -14,10 +14,10 @@ use coterie_replication::{Condition, Replication};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::clients::outstanding::{IfDiscarded, Led, Outstanding};
+use crate::cluster::time_limit::time_limit;
 use crate::forward::linearizable::{
     ELECTED_WITHIN, LOOK_EVERY, REPLACED_WITHIN, execute_again, renew,
 };
-use crate::forward::time_limit::time_limit;
 use crate::node::Node;
 use crate::reply::{Edit, Reply, WRITE_UNKNOWN, error};
 use crate::routing::leader::partition_of;
@@ -37,7 +37,7 @@ enum Verdict {
 }
 
 /// Returns the corrections of the held replies.
-pub(super) async fn resolve(
+pub(crate) async fn resolve(
     (node, replication): (&Arc<Node>, &Replication),
     origin: &Origin,
     outstanding: &mut Outstanding,

@@ -41,7 +41,7 @@ pub(crate) async fn are_settled(replication: &Replication, all: &[Led], deadline
 }
 
 /// Returns the reads for which this node can't make sure that it led.
-pub(super) async fn unconfirmed(
+pub(crate) async fn unconfirmed(
     replication: &Arc<Replication>,
     reads: Vec<Read>,
     deadline: Instant,
@@ -63,7 +63,7 @@ pub(super) async fn unconfirmed(
 }
 
 /// Executes reads again, unless their replies are among the corrections already.
-pub(super) async fn repeat_reads(
+pub(crate) async fn repeat_reads(
     node: &Arc<Node>,
     origin: &Origin,
     mut reads: Vec<Read>,

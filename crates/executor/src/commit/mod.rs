@@ -2,7 +2,6 @@
 //!
 //! Nothing is sent from here: `cluster/replication/ordered/send.rs` streams the log to each replica as it grows.
 
-pub(crate) mod conditions;
 mod forwarded;
 mod in_doubt;
 pub mod leader;
@@ -17,8 +16,8 @@ use coterie_replication::Replication;
 use tokio::time::{Instant, timeout};
 
 use crate::clients::outstanding::Outstanding;
+use crate::cluster::time_limit::time_limit;
 use crate::forward::batching;
-use crate::forward::time_limit::time_limit;
 use crate::node::Node;
 use crate::reply::{Edit, Replies, apply};
 use crate::session::{Origin, Session};

@@ -16,7 +16,7 @@ use crate::session::{Origin, Session};
 
 /// Compares reads with other replicas. Reads of stale data are executed again on the merged state. That state has to
 /// reach a quorum before they are answered, so that later reads never see older data.
-pub(super) async fn verify(
+pub(crate) async fn verify(
     node: &Arc<Node>,
     replication: &Arc<Replication>,
     origin: &Origin,

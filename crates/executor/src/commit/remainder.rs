@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout};
 
 use super::forwarded::{Collected, Collector, Delivery, PART_BYTES};
 use crate::clients::Charge;
-use crate::forward::time_limit::time_limit;
+use crate::cluster::time_limit::time_limit;
 use crate::messaging::messages::PendingMessages;
 use crate::node::Node;
 use crate::reply::{Edit, apply};
@@ -30,7 +30,7 @@ pub struct Remainder {
 }
 
 impl Remainder {
-    pub(super) fn new(collector: Collector, messages: PendingMessages, at: usize) -> Box<Self> {
+    pub(crate) fn new(collector: Collector, messages: PendingMessages, at: usize) -> Box<Self> {
         Box::new(Remainder {
             collector,
             messages,
@@ -43,7 +43,7 @@ impl Remainder {
     }
 
     /// Takes its replies from the output, and their corrections from the `edits`.
-    pub(super) fn split_off(&mut self, origin: &Origin, out: &mut Vec<u8>, edits: &mut Vec<Edit>) {
+    pub(crate) fn split_off(&mut self, origin: &Origin, out: &mut Vec<u8>, edits: &mut Vec<Edit>) {
         self.local = out.split_off(self.at);
         self.edits = Vec::from_iter(edits.extract_if(.., |(range, _)| range.end > self.at));
         self.charge(origin);

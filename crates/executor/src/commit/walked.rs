@@ -8,8 +8,8 @@ use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Partition, View};
 
-use super::conditions::{await_commit, await_own_log};
 use crate::clients::outstanding::Outstanding;
+use crate::conditions::{await_commit, await_own_log};
 use crate::node::Node;
 use crate::routing::router::Levels;
 use crate::session::Origin;

@@ -12,12 +12,12 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::courier::Courier;
 use super::message::{AWAIT, Blocked, MALFORMED};
 use super::transaction::Transaction;
-use crate::blocking::{Absence, UNBLOCKED, ended, nothing, outlasts, until};
 use crate::clients::blocked::End;
 use crate::delay::Delay;
 use crate::reply::{error, error_line};
 use crate::session::Origin;
 use crate::table::Registry;
+use crate::waiting::{Absence, UNBLOCKED, ended, nothing, outlasts, until};
 use crate::{Call, CommandResult, Wait};
 
 /// Executes a blocking command.

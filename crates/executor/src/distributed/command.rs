@@ -7,14 +7,14 @@ use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter, Request, RespVersi
 use coterie_store::linearizable::intents::Changes;
 
 use super::coordinator::{Abort, Attempt};
-use super::is_lcs;
 use super::message::{Action, Extent, Invocation, Output, TOO_MUCH, body};
-use crate::forward::scatter::Split;
 use crate::local::transaction::CHANGED_BYTES_MAX;
-use crate::reply::{error, error_line};
+use crate::reply::{error, error_line, limit};
+use crate::routing::distributed::is_lcs;
+use crate::scatter::Split;
 use crate::spec::Parts;
 use crate::spec::key_access::accesses;
-use crate::{Categories, CommandError, CommandSpec, Flags, KeyFlags, reply_limit, table};
+use crate::{Categories, CommandError, CommandSpec, Flags, KeyFlags, table};
 
 /// A command with the settings of its caller.
 #[derive(Clone)]
@@ -153,7 +153,7 @@ impl Attempt {
             .run_parts(parts, statements.len() == 1)
             .await?
             .into_iter();
-        let limit = reply_limit::of_server(&node.config.load());
+        let limit = limit::of_server(&node.config.load());
         let joined = statements.iter().zip(splits).map(|(statement, split)| {
             let reply = match split {
                 None => return outputs.next().unwrap_or_default(),

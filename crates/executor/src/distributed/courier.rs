@@ -10,7 +10,7 @@ use coterie_store::linearizable::intents::phase::Answer;
 use serde::de::DeserializeOwned;
 
 use super::message::{LOG, Message};
-use crate::forward::time_limit::time_limit;
+use crate::cluster::time_limit::time_limit;
 use crate::node::Node;
 use crate::node::distributed::Cleanup;
 use crate::reply::{OK, Replies, decode};

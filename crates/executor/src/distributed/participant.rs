@@ -14,8 +14,9 @@ use super::message::{
 };
 use super::phases;
 use super::tentative::{Tentative, invoke, keys_of};
+use crate::reply::limit;
 use crate::working_memory::reserve;
-use crate::{Call, CommandError, CommandResult, reply_limit, table};
+use crate::{Call, CommandError, CommandResult, table};
 
 pub(super) const LOST: CommandError = CommandError::line(ABORTED);
 
@@ -112,7 +113,7 @@ fn read(call: &mut Call<'_, '_>, invocation: &Invocation) -> CommandResult {
     }
     intents(call)?;
     call.transaction.check_keys(&mut keys())?;
-    let limit = reply_limit::of_clients(&call.node.config.load());
+    let limit = limit::of_clients(&call.node.config.load());
     let reply = invoke(call, invocation, request.request(), limit)?.reply;
 
     let transaction = &mut *call.transaction;

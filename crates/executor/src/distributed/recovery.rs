@@ -17,9 +17,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::courier::Courier;
 use super::message::{Message, STAGE};
+use crate::cluster::time_limit::time_limit;
 use crate::delay::Delay;
 use crate::forward;
-use crate::forward::time_limit::time_limit;
 use crate::node::Node;
 use crate::reply::decode;
 use crate::session::{Origin, Session};

@@ -15,8 +15,8 @@ use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
 use super::message::{Action, TOO_MUCH};
 use crate::batch::Batch;
-use crate::forward::time_limit::request_bytes;
-use crate::local::transaction::{CHANGED_BYTES_MAX, Opening, Reach, Unit};
+use crate::call::size::request_bytes;
+use crate::local::transaction::{CHANGED_BYTES_MAX, Opening, Reach, Remote, Unit};
 use crate::node::Node;
 use crate::reply::error;
 use crate::routing::router::SPREAD;
@@ -42,17 +42,20 @@ enum Event {
 }
 
 /// How a script reaches its keys.
-pub struct Remote {
+struct RemoteKeys {
     events: mpsc::Sender<Event>,
     /// About what its writes and messages take until the commit, in bytes.
     held_bytes: usize,
     /// The time that it has waited beyond [`COUNTED_WAIT`] for each command.
-    pub excused: Rc<Cell<Duration>>,
+    excused: Rc<Cell<Duration>>,
 }
 
-impl Remote {
-    /// Executes a command, and blocks until its reply is there. `None` if it uses no data, and is executed here.
-    pub(crate) fn call(
+impl Remote for RemoteKeys {
+    fn excused(&self) -> Rc<Cell<Duration>> {
+        self.excused.clone()
+    }
+
+    fn call(
         &mut self,
         origin: &Origin,
         spec: &'static CommandSpec,
@@ -65,7 +68,7 @@ impl Remote {
             return Err(CommandError::Stopped(TOO_MUCH.to_line().into_owned()));
         }
         match spec.handler {
-            _ if super::can_execute(spec) => {}
+            _ if crate::routing::distributed::can_execute(spec) => {}
             Handler::Control(_) | Handler::Agreed(_) => return Ok(None),
             _ if !spec.locks.is_all() && spec.keys.of(request).len() == 0 => return Ok(None),
             _ => return Err(CommandError::Stopped(SPREAD.to_line().into_owned())),
@@ -120,7 +123,7 @@ impl Attempt {
             let ended = run(
                 &node,
                 (session, batch),
-                Remote {
+                RemoteKeys {
                     events: sender.clone(),
                     held_bytes: 0,
                     excused: Rc::default(),
@@ -195,7 +198,7 @@ async fn next(events: &mut mpsc::Receiver<Event>) -> Option<Event> {
 fn run(
     node: &Arc<Node>,
     (mut session, mut batch): (Session, Batch),
-    remote: Remote,
+    remote: RemoteKeys,
     handler: ScriptHandler,
     request: Request<'_>,
 ) -> Result<Ended, CommandError> {
@@ -209,7 +212,7 @@ fn run(
         unsent_bytes: 0,
     };
     let ran = Unit::begin(opening, &Reach::default(), &mut payload).and_then(|mut unit| {
-        unit.remote = Some(remote);
+        unit.remote = Some(Box::new(remote));
         handler(&mut unit, request, &mut out)
     });
     batch.tally.flush(&node.statistics);

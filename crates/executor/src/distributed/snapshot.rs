@@ -4,9 +4,8 @@ use super::command::Statement;
 use super::coordinator::Abort;
 use super::courier::Courier;
 use super::message::{Invocation, Message, STAGE, Snapshot};
-use crate::forward::scatter::Split;
-use crate::reply::decode;
-use crate::reply_limit;
+use crate::reply::{decode, limit};
+use crate::scatter::Split;
 
 /// Number of rounds after which the keys change too often, and are better locked.
 const ROUNDS_MAX: usize = 3;
@@ -50,7 +49,7 @@ pub(super) async fn read(courier: &Courier, statement: &Statement) -> Option<Vec
             .for_each(|(index, part)| progress[*index] = part.progress);
         drop(progress);
         if (0..parts.len()).all(|at| parts[at].predates_round(known[at], earlier.get(at))) {
-            let limit = reply_limit::of_clients(&node.config.load());
+            let limit = limit::of_clients(&node.config.load());
             return Some(split.join(
                 parts.into_iter().map(|it| it.reply).collect(),
                 statement.resp,

@@ -12,13 +12,13 @@ use coterie_store::linearizable::intents::{Changes, Event, KeySet, Staged};
 use coterie_store::{Entry, Kind};
 
 use super::message::{ABORTED, Action, Blocked, Extent, Invocation, MALFORMED, Output, TOO_MUCH};
-use crate::admission::resources::check_growth;
+use crate::call::size::check_growth;
 use crate::clients::reply_memory::ReplyMemory;
-use crate::cold::ahead::pin_actions;
+use crate::distributed::read_ahead::pin_actions;
 use crate::local::handler::prepare_data;
 use crate::local::transaction::{CHANGED_BYTES_MAX, OTHER_DATABASE};
+use crate::reply::limit::{self, Budget};
 use crate::reply::write_failure;
-use crate::reply_limit::{self, Budget};
 use crate::working_memory::reserve;
 use crate::{Call, CommandError, CommandResult, Flags, Handler, Patience, table};
 
@@ -83,7 +83,7 @@ impl Tentative {
         earlier: Changes,
         actions: Vec<Action>,
     ) -> Result<Self, CommandError> {
-        let replies = Budget::new(reply_limit::of_server(&call.node.config.load()));
+        let replies = Budget::new(limit::of_server(&call.node.config.load()));
         let mut step = Tentative {
             changes: Changes::new(),
             attached: Vec::new(),
@@ -504,7 +504,7 @@ pub(super) fn invoke(
         node,
     };
     let handled = match prepared.and_then(|()| handler(&mut inner)) {
-        Err(error) if reply_limit::is_stop(&error) => Ok(true),
+        Err(error) if limit::is_stop(&error) => Ok(true),
         handled => handled.map(|()| inner.reply.has_overflowed()),
     };
     if handled.is_err() {
@@ -514,8 +514,8 @@ pub(super) fn invoke(
         Ok(false) => {}
         Ok(true) if let Some(refusal) = memory.take_refusal() => return Err(refusal.into()),
         // A script could go on, and commit its changes.
-        Ok(true) if spec.flags.contains(Flags::WRITE) => return Err(reply_limit::stop()),
-        Ok(true) => reply_limit::replace(&mut output.reply, 0),
+        Ok(true) if spec.flags.contains(Flags::WRITE) => return Err(limit::stop()),
+        Ok(true) => limit::replace(&mut output.reply, 0),
         Err(
             error @ (CommandError::TakesLong | CommandError::NoRoom(..) | CommandError::Stopped(_)),
         ) => return Err(error),

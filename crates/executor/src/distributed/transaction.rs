@@ -15,11 +15,11 @@ use super::coordinator::{Abort, Attempt};
 use super::courier::Courier;
 use super::message::{self, Invocation, MALFORMED, Output, STAGE, body};
 use crate::batch::Batch;
+use crate::cluster::time_limit::time_limit;
 use crate::delay::Delay;
-use crate::forward::time_limit::time_limit;
 use crate::node::Node;
+use crate::reply::limit::{self, Budget};
 use crate::reply::{WRITE_UNKNOWN, error};
-use crate::reply_limit::{self, Budget};
 use crate::routing::router::SPREAD;
 use crate::session::multi::{WATCHED, watched_state};
 use crate::session::{Message, Origin, Session};
@@ -92,7 +92,7 @@ impl Program {
                     database =
                         DatabaseId(request.get(1).and_then(parse_u64).ok_or(MALFORMED)? as u16)
                 }
-                _ if super::can_execute(statement.spec) => {}
+                _ if crate::routing::distributed::can_execute(statement.spec) => {}
                 // The layout has changed since it was queued.
                 _ => return Err(SPREAD),
             }
@@ -231,7 +231,10 @@ impl Transaction {
         let (node, mut session) = (&self.node, Session::of(self.origin.clone()));
         let share = node.ticks.raw().saturating_sub(began) / statements.len().max(1) as u64;
         Batch::with(node, |batch| {
-            for statement in statements.iter().filter(|it| super::can_execute(it.spec)) {
+            for statement in statements
+                .iter()
+                .filter(|it| crate::routing::distributed::can_execute(it.spec))
+            {
                 let request = statement.request.request();
                 if let Ok(command) = table::find(request) {
                     session.origin.database = statement.database;
@@ -257,7 +260,7 @@ impl Transaction {
         if program.is_exec {
             ReplyWriter::new(&mut all.reply, self.origin.resp).array(program.statements.len());
         }
-        let mut replies = Budget::new(reply_limit::of_clients(&self.node.config.load()));
+        let mut replies = Budget::new(limit::of_clients(&self.node.config.load()));
         let runs: Vec<_> = program
             .statements
             .chunk_by(|one, next| {
@@ -286,7 +289,7 @@ impl Transaction {
         }
         let has_changes = attempt.participants.values().any(|it| it.has_changes);
         if replies.is_exceeded() && (has_changes || !messages.is_empty()) {
-            return Err(reply_limit::stop().into());
+            return Err(limit::stop().into());
         }
         Ok((all, messages))
     }

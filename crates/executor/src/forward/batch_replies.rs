@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::linearizable::{await_answer, renew, retry_unless_final, unanswered};
 use super::{batching, scripts};
 use crate::clients::forward_batch::{Batched, ForwardBatch};
-use crate::distributed::needs_other_partitions;
+use crate::error::MOVING;
 use crate::node::Node;
 use crate::reply::{Reply, Status, error};
-use crate::routing::router::MOVING;
+use crate::routing::distributed::needs_other_partitions;
 use crate::session::Origin;
 
 /// Number of times that the rest of a batch is sent again after a retry. Otherwise, its bytes could be sent for each request.

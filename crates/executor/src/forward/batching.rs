@@ -5,54 +5,26 @@ use std::sync::Arc;
 use coterie_order::Term;
 use coterie_protocol::internal::batch::{Head, put_ends, put_item};
 use coterie_protocol::internal::execute;
-use coterie_protocol::{DatabaseId, PartitionId, Request};
+use coterie_protocol::{PartitionId, Request};
 use coterie_replication::linearizable::Leader;
 use coterie_replication::{Operation, Peer, Replication, Routes};
 use coterie_store::Half;
 use tokio::time::Instant;
 
-use super::time_limit::request_bytes;
 use super::{call, head_of, scripts};
 use crate::admission::permissions;
 use crate::batch::Batch;
+use crate::call::size::request_bytes;
 use crate::clients::forward_batch::{Batched, ForwardBatch};
 use crate::clients::outstanding::{Outstanding, Subject};
 use crate::delay::Delay;
 use crate::node::Node;
-use crate::routing::follower::{FollowerReads, accepts_stale};
+use crate::routing::batching::{BYTES_MAX, is_sequential};
+use crate::routing::follower::accepts_stale;
 use crate::routing::subject_of;
 use crate::session::Session;
+use crate::session::follower_reads::FollowerReads;
 use crate::spec::{CommandSpec, Flags, Handler, Locks};
-
-/// Size in bytes from which a batch is full, and a request is sent by itself.
-pub(crate) const BYTES_MAX: usize = 512 * 1024;
-
-/// Returns whether a pipeline takes effect in its order across all keys, as on one Redis.
-pub(crate) fn is_sequential(routes: &Routes, database: DatabaseId) -> bool {
-    routes.has_one_leader() && !routes.policy(database).merges()
-}
-
-/// Returns whether a request is forwarded in a batch. Retries, relayed requests and those that may block are not.
-pub(crate) fn takes(
-    replication: &Replication,
-    session: &Session,
-    (spec, request): (&CommandSpec, Request<'_>),
-    (partition, peer): (PartitionId, &Peer),
-) -> bool {
-    let (origin, mut batches) = (&session.origin, session.outstanding.batches.iter());
-    !origin.forwarded
-        && origin.tries == 0
-        && !spec.flags.contains(Flags::BLOCKING)
-        // Later writes can't fence a flush, so the leader checks its age after each wait.
-        && !spec.locks.is_all()
-        && !matches!(spec.handler, Handler::Deferred(_))
-        && (session.request.operation.as_ref()).is_none_or(Operation::is_of_client)
-        && request_bytes(request) < BYTES_MAX
-        && replication.is_leader(partition, peer)
-        && replication.half_of(partition, origin.database) == Half::Ordered
-        && (batches.any(|it| it.peer.index == peer.index)
-            || (peer.link()).is_some_and(|it| it.is_up()))
-}
 
 /// Adds a request to the batch for its leader, and ends the command. Its reply belongs at the position `at` of the output.
 ///
@@ -214,7 +186,7 @@ pub fn send_all(node: &Node, outstanding: &mut Outstanding) {
 }
 
 /// Sends the requests of a batch from an index on, with new ids. No node may have executed them, or still do so.
-pub(super) fn send_new(node: &Node, batch: &mut ForwardBatch, index: usize) {
+pub(crate) fn send_new(node: &Node, batch: &mut ForwardBatch, index: usize) {
     batch.ids = None;
     if !batch.written.is_empty() {
         let begin =
@@ -238,7 +210,7 @@ pub(super) fn send_new(node: &Node, batch: &mut ForwardBatch, index: usize) {
 }
 
 /// The same with the ids that they had, since they may have been executed.
-pub(super) fn send_again(node: &Node, batch: &mut ForwardBatch, index: usize) {
+pub(crate) fn send_again(node: &Node, batch: &mut ForwardBatch, index: usize) {
     if let Some(first) = &mut batch.head.execute.operation {
         // A write with a fence is recorded even without a change. No request has the number that begins the block.
         first.given_up = vec![first.number - 1];
@@ -247,7 +219,7 @@ pub(super) fn send_again(node: &Node, batch: &mut ForwardBatch, index: usize) {
 }
 
 /// Addresses the requests of a batch from an index on to their current leader. `None` unless one other node takes them all.
-pub(super) fn readdress(node: &Node, batch: &mut ForwardBatch, index: usize) -> Option<()> {
+pub(crate) fn readdress(node: &Node, batch: &mut ForwardBatch, index: usize) -> Option<()> {
     let (replication, rest) = (node.replication()?, &mut batch.requests[index..]);
     let Leader::Peer(peer) = replication.leader(rest.first()?.subject.partition) else {
         return None;

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 
 use super::time_limit::is_overdue;
 use crate::clients::outstanding::Forward;
+use crate::execute_one;
 use crate::node::Node;
+use crate::pipeline::entry::take_over;
 use crate::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
 use crate::session::{Origin, Session};
-use crate::{distributed, execute_one};
 
 /// Reply to a write that was never sent to a node.
 const NOT_WRITTEN: &[u8] = b"NOREPLICAS Not enough good replicas to write.";
@@ -56,16 +57,15 @@ pub(crate) async fn complete(
         }
         // A node that has not heard of a partition's leader yet forwards in this way, too.
         Ok(reply)
-            if distributed::needs_other_partitions(&reply)
-                && distributed::takes_over(node, origin, forward.request.request()) =>
-        {
-            distributed::execute(
+            if let Some(reply) = take_over(
                 node,
                 origin,
                 forward.request.request(),
-                forward.operation.clone(),
-            )
-            .await
+                forward.operation.as_ref(),
+                &reply,
+            ) =>
+        {
+            reply.await
         }
         Ok(reply) => reply.to_vec(),
         Err(CallError::Send(SendError::TooLarge)) => error(origin.resp, TOO_LARGE),

@@ -12,9 +12,9 @@ use coterie_replication::linearizable::Leader;
 use coterie_replication::{Peer, Replication, wire};
 use futures_util::future::join_all;
 
-use crate::blocking::Verb;
 use crate::node::Node;
 use crate::reply::{bulk, encoded};
+use crate::waiting::message::Verb;
 use crate::{CommandError, Control, Deferred};
 
 /// Another node; `None` for this one.

@@ -12,15 +12,18 @@ use coterie_replication::{Operation, Peer};
 use coterie_store::Half;
 use tokio::time::Instant;
 
-use super::time_limit::{is_overdue, time_limit};
+use super::time_limit::is_overdue;
 use crate::clients::outstanding::Forward;
+use crate::cluster::time_limit::time_limit;
 use crate::delay::Delay;
 use crate::node::Node;
+use crate::pipeline::entry::take_over;
 use crate::reply::{READ_FAILED, Refusal, Reply, Status, WRITE_UNKNOWN, error};
+use crate::routing::distributed;
 use crate::routing::leader::{may_succeed, partition_of, reaches_majorities};
 use crate::session::{Origin, Session};
 use crate::spec::Flags;
-use crate::{CommandError, distributed, execute_one, table};
+use crate::{CommandError, execute_one, table};
 
 /// Additional time for a request whose leader was lost: another one has to be found first.
 pub(crate) const REPLACED_WITHIN: Duration = Duration::from_millis(500);
@@ -66,7 +69,7 @@ pub(crate) async fn complete(
 }
 
 /// Waits for the answer of a leader, unless that is late, out of reach or replaced.
-pub(super) async fn await_answer(
+pub(crate) async fn await_answer(
     mut answer: impl Future<Output = Result<Bytes, CallError>> + Unpin,
     (peer, sent_at): (&Peer, Instant),
     is_replaced: impl Fn() -> bool,
@@ -103,17 +106,21 @@ pub(crate) fn unanswered(origin: &Origin, writes: bool) -> Vec<u8> {
 }
 
 /// Returns the first reply to a request, or that of a retry if one may give a better answer.
-pub(super) async fn retry_unless_final(
+pub(crate) async fn retry_unless_final(
     node: &Arc<Node>,
     origin: &Origin,
     (request, operation, writes): (&OwnedRequest, Option<Operation>, bool),
     mut reply: Reply,
     deadline: &mut Instant,
 ) -> Reply {
-    if distributed::needs_other_partitions(&reply.bytes)
-        && distributed::takes_over(node, origin, request.request())
-    {
-        reply = Reply::new(distributed::execute(node, origin, request.request(), operation).await);
+    if let Some(distributed) = take_over(
+        node,
+        origin,
+        request.request(),
+        operation.as_ref(),
+        &reply.bytes,
+    ) {
+        reply = Reply::new(distributed.await);
     } else if !reply.is_final() {
         // The next leader may have to apply and send a large value first.
         let overtime = node.replication().map(|it| it.peers.own().overtime());

@@ -5,13 +5,10 @@
 pub(crate) mod batch_replies;
 pub mod batching;
 pub(crate) mod eventual;
-pub(crate) mod flush;
 pub mod leaders;
 pub(crate) mod linearizable;
-pub mod scatter;
 pub mod scripts;
 pub mod time_limit;
-pub mod whole_partitions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,12 +22,13 @@ use coterie_store::Half;
 use tokio::time::Instant;
 
 use crate::admission::permissions;
+use crate::call::size::request_bytes;
 use crate::clients::outstanding::Forward;
+use crate::cluster::time_limit::tolerance;
 use crate::node::Node;
 use crate::routing::subject_of;
 use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Handler};
-use time_limit::{request_bytes, tolerance};
 
 /// Returns whether a request must wait because too many are under way to a node, or in its partition.
 pub(crate) fn is_backlogged(

@@ -5,34 +5,11 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use coterie_cluster::transport::sending_time;
-use coterie_protocol::Request;
 use coterie_replication::Peer;
 use tokio::time::{Instant, timeout_at};
 
-use crate::node::Node;
-
 /// Interval at which a reply is checked for being overdue, once its time limit has passed.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-
-/// Returns how long to wait for other nodes if this many bytes have to be sent, behind those that are under way.
-pub fn time_limit(node: &Node, bytes: usize) -> Duration {
-    let replication = node.replication();
-    let under_way = replication.map_or(0, |replication| replication.peers.under_way());
-    let timeout_ms = node.config.load().write_timeout_ms;
-    Duration::from_millis(timeout_ms.into()) + sending_time(bytes + under_way) + tolerance(node)
-}
-
-/// Returns the time that `failure-timeout-ms` and `cluster-round-trip-ms` add to each wait for another node.
-pub fn tolerance(node: &Node) -> Duration {
-    let replication = node.replication();
-    replication.map_or(Duration::ZERO, |it| it.transport.request_tolerance())
-}
-
-/// Returns the size of a request's arguments, in bytes.
-pub fn request_bytes(request: Request<'_>) -> usize {
-    request.iter().map(<[u8]>::len).sum()
-}
 
 /// Returns whether a node's reply is overdue. Moves the deadline on while that node is held up by a long command.
 pub(crate) fn is_overdue(peer: &Peer, deadline: &mut Instant) -> bool {

@@ -5,15 +5,16 @@ use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 
 use super::Data;
 use super::transaction::Opening;
-use crate::admission::resources::record_bytes;
 use crate::admission::seal;
+use crate::call::offload_policy::Haste;
+use crate::call::size::record_bytes;
 use crate::clients::reply_memory::ReplyMemory;
 use crate::node::Node;
-use crate::offload::Haste;
+use crate::reply::limit;
 use crate::session::Origin;
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
 use crate::telemetry::statistics::Tally;
-use crate::{Call, CommandError, Control, Deferred, cold, reply_limit};
+use crate::{Call, CommandError, Control, Deferred, cold};
 
 /// Size of a reply that is allowed for each argument of its request, whatever the limit.
 const ARGUMENT_REPLY_BYTES: usize = 64;
@@ -34,7 +35,7 @@ impl Written {
     #[inline(always)]
     pub fn enforce(self, node: &Node, origin: &Origin) {
         if self == Written::TooLarge {
-            reply_limit::enforce(node, &origin.client);
+            limit::enforce(node, &origin.client);
         }
     }
 }
@@ -65,7 +66,7 @@ pub(super) fn call_data(
         node,
     };
     let handled = (data.handler)(&mut call);
-    if call.reply.has_overflowed() && handled.as_ref().err().is_none_or(reply_limit::is_stop) {
+    if call.reply.has_overflowed() && handled.as_ref().err().is_none_or(limit::is_stop) {
         let has_changed = transaction.changed_bytes() > changed_bytes;
         return overflow(
             (node, origin),
@@ -93,14 +94,14 @@ fn overflow(
     let (refusal, is_phase) = (memory.take_refusal(), spec.flags.contains(Flags::TWO_PHASE));
     if has_changed && (is_phase || !transaction.is_of_several()) {
         out.truncate(start);
-        out.extend_from_slice(reply_limit::DROPPED);
+        out.extend_from_slice(limit::DROPPED);
         return Ok(Written::TooLarge);
     }
     match refusal {
         Some(refusal) if !is_phase => Err(refusal.into()),
         _ if has_changed => {
-            reply_limit::enforce(node, &origin.client);
-            Err(reply_limit::stop())
+            limit::enforce(node, &origin.client);
+            Err(limit::stop())
         }
         _ => Ok(bound(true, out, start)),
     }
@@ -236,6 +237,6 @@ fn bound(has_overflowed: bool, out: &mut Vec<u8>, start: usize) -> Written {
     if !has_overflowed {
         return Written::Whole;
     }
-    reply_limit::replace(out, start);
+    limit::replace(out, start);
     Written::TooLarge
 }

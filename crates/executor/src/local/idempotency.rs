@@ -1,7 +1,6 @@
 //! Executes a request on an ordered partition exactly once, also if it is sent again because its reply was lost.
 
 use coterie_engine::Transaction;
-use coterie_protocol::internal::request_id::NO_ID;
 use coterie_protocol::{DatabaseId, Request};
 use coterie_replication::Operation;
 use coterie_store::Known;
@@ -9,37 +8,11 @@ use coterie_store::effect::{Effect, OperationId, OperationKind};
 use smallvec::SmallVec;
 
 use crate::node::Node;
-use crate::reply::REPLY_LOST;
 use crate::routing::router::Levels;
 use crate::session::Session;
+use crate::session::request_ids::{OUT_OF_ORDER, UNKNOWN, refusal};
 use crate::spec::{CommandSpec, Flags, Handler, KeyFlags, key_access};
 use crate::{CommandError, CommandResult, table};
-
-const UNKNOWN: CommandError = CommandError::line(REPLY_LOST);
-
-/// Refusal of a pipelined write. Its node sends it again by itself.
-const OUT_OF_ORDER: CommandError =
-    CommandError::line("TRYAGAIN The leader has changed during the pipeline");
-
-/// Returns the refusal of a request whose id can't be recorded, or has expired.
-fn refusal(operation: &Operation) -> CommandError {
-    match operation.is_of_client() && operation.all_given_up().is_empty() {
-        true => CommandError::line(NO_ID),
-        false => UNKNOWN,
-    }
-}
-
-/// Checks that a request may be executed without a record of its id.
-///
-/// # Errors
-/// It comes from a native client, which would send it again if the reply were lost.
-#[inline]
-pub(crate) fn allow_unrecorded(session: &Session) -> Result<(), CommandError> {
-    match &session.request.operation {
-        Some(operation) if operation.is_of_client() => Err(refusal(operation)),
-        _ => Ok(()),
-    }
-}
 
 /// Identity of a request, and one of its keys.
 pub(crate) struct Once {

@@ -2,6 +2,7 @@
 
 pub(crate) mod handler;
 pub(crate) mod idempotency;
+pub(crate) mod key_locks;
 pub(crate) mod step;
 pub mod transaction;
 
@@ -15,55 +16,23 @@ use coterie_replication::{Quorum, ReadKey};
 use coterie_store::Kind;
 use coterie_store::effect::Effect;
 
-use crate::attempt::Context;
 use crate::batch::Batch;
-use crate::blocking::{self, Patience, Wait};
+use crate::batch::held::Named;
+use crate::call::wait::{Patience, Wait};
 use crate::clients::blocked::Waiting;
+use crate::context::Context;
 use crate::node::Node;
-use crate::offload::narrowing::{self, Named};
-use crate::routing::router::{Levels, NO_KEY, may_lock_any};
+use crate::offload::narrowing;
+use crate::routing::router::{Levels, may_lock_any};
 use crate::session::{Origin, Session, track_read};
+use crate::spec::routing_keys::NO_KEY;
 use crate::spec::{Awaited, CommandSpec, Flags, Handler, Locks, Parts, ScriptHandler};
 use crate::statistics::show_script;
-use crate::{Call, CommandError, CommandResult, Deferred, Haste};
+use crate::{Call, CommandError, CommandResult, Deferred, Haste, waiting};
 use handler::call_control;
 use idempotency::Once;
 use step::{Step, is_reply};
 use transaction::{Opening, Reach, Unit};
-
-/// Executes a command with its handler. Returns its reply if that is deferred.
-#[inline(always)]
-pub fn run(
-    opening: Opening<'_>,
-    spec: &'static CommandSpec,
-    request: Request<'_>,
-    out: &mut Vec<u8>,
-) -> Result<Option<Deferred>, CommandError> {
-    let Handler::Data(handler) = spec.handler else {
-        return run_other(opening, spec, request, out);
-    };
-    let data = Data {
-        spec,
-        request,
-        handler,
-        here: opening.here,
-        patience: Patience::Allowed,
-    };
-    let (node, start) = (opening.node, out.len());
-    let context = Context::new(node, opening.session, out, opening.batch);
-    match run_data(context, data) {
-        Ok(Ran::Parked(waiting, timeout)) => {
-            cold_path();
-            Ok(Some(blocking::park_here(node.clone(), waiting, timeout)))
-        }
-        Ok(Ran::Replied | Ran::Nothing) => Ok(None),
-        Err(CommandError::NotLocked) => {
-            out.truncate(start);
-            run_with_links(opening, spec, request, out)
-        }
-        Err(error) => Err(error),
-    }
-}
 
 /// Executes a data command that has turned out to need linked keys. It locks them as a script locks undeclared keys.
 #[cold]
@@ -90,7 +59,7 @@ pub(crate) fn run_with_links(
 }
 
 #[inline(never)]
-fn run_other(
+pub(crate) fn run_other(
     mut opening: Opening<'_>,
     spec: &'static CommandSpec,
     request: Request<'_>,
@@ -344,7 +313,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         if let Some(once) = resent(step.cx.session, &data) {
             // Its record fences the earlier copies, which would take an element for nobody, so it must be committed before
             // the client can time out. The answer names no place, so the client's node begins anew with another id.
-            let answer = blocking::Answer::Parked(0, wait.timeout()).encode();
+            let answer = waiting::message::Answer::Parked(0, wait.timeout()).encode();
             once.note(transaction, origin.database, &answer);
             step.cx.out.extend_from_slice(&answer);
             return Ok(Ran::Replied);
@@ -360,7 +329,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         let ran = block(node, origin, &data, wait);
         for key in spec.keys.of(request).filter(|_| wait.kind == Kind::Stream) {
             let entry = transaction.find(origin.database, key);
-            blocking::expect_expiry(node, origin.database, key, entry);
+            waiting::expect_expiry(node, origin.database, key, entry);
         }
         return Ok(ran);
     }

@@ -8,11 +8,13 @@ use coterie_engine::{Moment, Transaction};
 use super::handler::call_data;
 use super::idempotency::Once;
 use super::{Data, digests, moment_of};
-use crate::attempt::Context;
-use crate::commit::conditions::{await_record, seen_by};
+use crate::conditions::{await_record, seen_by};
+use crate::context::Context;
+use crate::local::key_locks;
 use crate::routing::follower;
-use crate::routing::router::{NO_KEY, may_execute, not_led};
-use crate::{CommandError, CommandResult, Flags, distributed, reply};
+use crate::routing::router::{may_execute, not_led};
+use crate::spec::routing_keys::NO_KEY;
+use crate::{CommandError, CommandResult, Flags, reply};
 
 /// A data command in a transaction. The methods are called in their order.
 pub(crate) struct Step<'s> {
@@ -84,7 +86,7 @@ impl Step<'_> {
                 return Ok(());
             }
             if levels.term.is_some() && transaction.has_key_locks() {
-                distributed::check_locks(transaction, spec, request)?;
+                key_locks::check_locks(transaction, spec, request)?;
             }
         }
         prepare(&mut self.cx, transaction);

@@ -4,7 +4,6 @@ pub mod checkpoints;
 mod dialect;
 pub mod distributed;
 mod eviction;
-pub mod extensions;
 pub mod maintenance;
 mod settings;
 mod shutdowns;
@@ -21,7 +20,7 @@ use coterie_base::lock::Mutex;
 use coterie_config::acl::{Acl, KnownCommands};
 use coterie_config::tls::Certificates;
 use coterie_config::{Config, Durability};
-pub use coterie_engine::transaction::long_commands;
+use coterie_engine::transaction::long_commands;
 use coterie_engine::{Engine, EvictionPolicy, Moment};
 use coterie_lua::functions::Functions;
 use coterie_lua::scripts::Scripts;
@@ -97,7 +96,7 @@ pub struct Node {
     /// Replicas that are Redis servers.
     pub feeds: crate::feeds::outbound::Feeds,
     /// The state that features keep for themselves.
-    pub extensions: extensions::Extensions,
+    pub extensions: crate::extensions::Extensions,
     /// `MONITOR`.
     pub monitors: Monitors,
     /// `CLIENT PAUSE`.

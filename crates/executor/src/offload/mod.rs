@@ -9,116 +9,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coterie_base::offload::try_aside;
-use coterie_base::test_hooks::has_threads;
-use coterie_base::working_memory::Overdraft;
-use coterie_protocol::{OwnedRequest, Request};
-use coterie_store::Weighed;
-use tokio::runtime::Handle;
+use coterie_engine::transaction::long_commands::{Needs, Running};
+use coterie_protocol::Request;
 use tokio::task::JoinError;
 
-use crate::attempt::{Outcome, attempt};
 use crate::batch::Batch;
+use crate::batch::held::Held;
+use crate::call::offload_policy::{BYTES_MAX, ELEMENTS_MAX, Haste};
+use crate::call::size::request_bytes;
 use crate::delay::Delay;
-use crate::forward::time_limit::request_bytes;
 use crate::node::Node;
-use crate::node::long_commands::{Needs, Running};
 use crate::routing::follower::accepts_stale;
-use crate::routing::router::routing_keys;
 use crate::session::{Session, multi};
+use crate::spec::routing_keys::routing_keys;
 use crate::spec::{CommandSpec, Flags, Handler};
-use crate::{CommandError, CommandResult};
-use narrowing::Held;
-
-/// A worker goes through this many elements, or bytes, in about a millisecond.
-const ELEMENTS_MAX: usize = 16 * 1024;
-const BYTES_MAX: usize = 1 << 20;
 
 /// Bytes that a short string takes in a reply, besides its own.
 pub const BULK_BYTES: usize = 8;
-
-/// Whether a request may take its time on the thread where it is.
-#[derive(Default)]
-pub enum Haste {
-    /// It may: its caller can't move it.
-    #[default]
-    None,
-    /// Other clients share the thread.
-    Shared,
-    /// It has a thread of its own. Its arguments may lie in these bytes, which a value can keep.
-    Aside(Bytes),
-}
-
-impl Haste {
-    /// Returns [`Haste::Shared`] if there are threads to move to: not in a simulation, nor outside a tokio runtime.
-    pub fn offloading() -> Haste {
-        match has_threads() && Handle::try_current().is_ok() {
-            true => Haste::Shared,
-            false => Haste::None,
-        }
-    }
-
-    /// Asks to go through this many elements, before anything is changed.
-    #[inline]
-    pub fn allow_elements(&self, count: usize) -> CommandResult {
-        self.allow(count <= ELEMENTS_MAX)
-    }
-
-    /// Asks to go through this many bytes, before anything is changed.
-    #[inline]
-    pub fn allow_bytes(&self, count: usize) -> CommandResult {
-        self.allow(count <= BYTES_MAX)
-    }
-
-    /// Asks to copy this many elements of a collection, before anything is changed.
-    #[inline]
-    pub fn allow_part(&self, of: impl Weighed, count: usize) -> CommandResult {
-        self.allow_elements(count)?;
-        self.allow_bytes(count.saturating_mul(of.element_bytes()))
-    }
-
-    /// Runs a search through `count` elements. Most end near their start, so a long one is offloaded only after trying a part.
-    /// `search` gets the number of elements to try, and returns whether it has found enough.
-    pub fn search(
-        &self,
-        count: usize,
-        element_bytes: usize,
-        search: impl FnOnce(usize) -> Result<bool, CommandError>,
-    ) -> CommandResult {
-        let mut tried = count;
-        while self.allow_elements(tried).is_err()
-            || self
-                .allow_bytes(tried.saturating_mul(element_bytes))
-                .is_err()
-        {
-            tried /= 8;
-        }
-        self.allow(search(tried)? || tried == count)
-    }
-
-    /// Asks to read files, before anything is changed.
-    pub fn allow_files(&self) -> CommandResult {
-        self.allow(false)
-    }
-
-    #[inline]
-    fn allow(&self, is_short: bool) -> CommandResult {
-        match self {
-            Haste::Shared if !is_short => Err(CommandError::TakesLong),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns an argument without copying it, if it is long and nearly all of its request.
-    #[inline]
-    pub fn shared(&self, argument: &[u8]) -> Option<Bytes> {
-        let Haste::Aside(request) = self else {
-            return None;
-        };
-        let is_most = argument.len() > BYTES_MAX.max(request.len() - request.len() / 64);
-        (is_most && request.as_ptr_range().contains(&argument.as_ptr()))
-            .then(|| request.slice_ref(argument))
-    }
-}
 
 /// Returns the partitions that a request is going to lock, as far as it says so.
 pub fn needs(node: &Node, session: &Session, spec: &CommandSpec, request: Request<'_>) -> Needs {
@@ -242,31 +149,4 @@ pub async fn run_aside<R: Send + 'static>(
     let (lent, result) = done.await?;
     (*session, *out) = *lent;
     Ok(result)
-}
-
-/// Makes an attempt on another thread, with a reply of at most `reply_limit` bytes.
-///
-/// # Errors
-/// As for [`run_aside`]. The request is gone then, too.
-pub async fn attempt_offloaded(
-    node: &Arc<Node>,
-    lent: (&mut Session, &mut Vec<u8>),
-    (request, reply_limit): (&mut OwnedRequest, usize),
-    needs: Option<Needs>,
-) -> Result<Outcome, JoinError> {
-    let owned = std::mem::take(request);
-    let work = move |node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>| {
-        let _overdraft = session.origin.is_link.then(Overdraft::allow);
-        let outcome = Batch::with(node, |batch| {
-            batch.reply_limit = match session.origin.is_link {
-                true => crate::reply_limit::OF_REPLAYS,
-                false => batch.reply_limit.min(reply_limit),
-            };
-            attempt(node, session, owned.request(), out, batch)
-        });
-        (outcome, owned)
-    };
-    let (outcome, owned) = run_aside(node, lent, (needs, Bytes::new()), work).await?;
-    *request = owned;
-    Ok(outcome)
 }

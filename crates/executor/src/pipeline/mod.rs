@@ -1,5 +1,12 @@
 //! The loop that executes the requests of all front ends, in their order, until one has to wait.
 
+pub mod attempt;
+pub mod entry;
+pub(crate) mod flush;
+pub mod handlers;
+pub(crate) mod multi;
+pub mod prefetch;
+pub mod read_ahead;
 mod write_group;
 
 use std::ops::ControlFlow::{self, Break};
@@ -9,13 +16,14 @@ use coterie_store::{PREFETCH_KEYS, Prefetch};
 use smallvec::SmallVec;
 
 use crate::admission::Source;
-use crate::attempt::{Context, Outcome};
+use crate::context::Context;
 use crate::forward::batching;
-use crate::prefetch::{Prepared, locate, prepare};
 use crate::routing::reroute;
 use crate::routing::router::Levels;
 use crate::session::Session;
 use crate::table::Command;
+use attempt::Outcome;
+use prefetch::{Prepared, locate, prepare};
 use write_group::{Keyed, may_share};
 
 /// Requests whose data was prefetched together.

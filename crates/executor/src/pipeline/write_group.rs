@@ -8,11 +8,12 @@ use coterie_protocol::{PartitionId, Request};
 
 use super::{FrontEnd, Next, Run};
 use crate::admission::admits_neighbour;
-use crate::attempt::{Found, Outcome};
+use crate::context::Found;
 use crate::local::Data;
 use crate::local::step::Step;
 use crate::node::Node;
-use crate::prefetch::Prepared;
+use crate::pipeline::attempt::Outcome;
+use crate::pipeline::prefetch::Prepared;
 use crate::routing::reroute;
 use crate::routing::router::{Here, may_execute};
 use crate::session::{ReplyMode, Session};

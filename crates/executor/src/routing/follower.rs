@@ -19,6 +19,7 @@ use crate::batch::Batch;
 use crate::delay::Delay;
 use crate::node::Node;
 use crate::session::Session;
+use crate::session::follower_reads::FollowerReads;
 use crate::spec::{CommandSpec, Flags, Handler, KeyFlags, KeySpec, Locks};
 
 /// Number of arguments from which a read would hold up the leader's changes at a follower.
@@ -31,41 +32,6 @@ pub enum Freshness {
     Committed,
     /// Every write that was acknowledged before. The batch has the read index.
     Linearizable,
-}
-
-/// How a follower treats the linearizable reads that a connection has sent so far.
-#[derive(Clone, Copy, Default)]
-pub enum FollowerReads {
-    /// None has needed a read index yet.
-    #[default]
-    Unasked,
-    Asked(Ticket),
-    /// Only further queries of indexes may share this one, since a query can turn to the leader after it was routed.
-    Queried(Ticket),
-    /// One could not be answered here, so the others are not likely to.
-    Forwarded,
-}
-
-impl FollowerReads {
-    /// Notes that more requests have arrived, which need a later read index (F1).
-    #[inline]
-    pub fn renew(&mut self) {
-        *self = FollowerReads::Unasked;
-    }
-
-    /// Notes a request that may take effect on another node. Later reads need a read index from after it (F5).
-    pub(super) fn interrupt(&mut self) {
-        coterie_base::test_hooks::plant!(OvertakesOwnWrite, return);
-        if let FollowerReads::Asked(_) | FollowerReads::Queried(_) = self {
-            self.renew();
-        }
-    }
-
-    pub(super) fn note_query(&mut self) {
-        if let FollowerReads::Asked(ticket) = *self {
-            *self = FollowerReads::Queried(ticket);
-        }
-    }
 }
 
 /// Returns whether a client accepts reads that lack recent writes.

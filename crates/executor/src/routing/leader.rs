@@ -8,9 +8,10 @@ use coterie_replication::linearizable::Leader;
 use coterie_replication::routes::{self, Route, WriteQuorums};
 
 use super::follower::{Freshness, accepts_stale, is_plain_read};
-use super::router::{Levels, NO_KEY, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way, uses_any_key};
+use super::router::{Levels, NO_REPLICAS, NO_REPLICAS_TO_READ, Router, Way};
 use crate::node::Node;
 use crate::session::Origin;
+use crate::spec::routing_keys::{NO_KEY, uses_any_key};
 use crate::{CommandError, CommandSpec, table};
 
 impl Router<'_> {

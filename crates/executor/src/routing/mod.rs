@@ -1,5 +1,7 @@
 //! Decides how a request is executed in a cluster: on this node, on others, or after a delay.
 
+pub(crate) mod batching;
+pub mod distributed;
 pub mod follower;
 pub(crate) mod leader;
 mod messages;
@@ -17,17 +19,17 @@ use coterie_replication::peers::OWN;
 use coterie_replication::{EpochGuard, Peer, Replication, Routes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::attempt::{Context, Found};
+use crate::CommandError;
 use crate::batch::Batch;
 use crate::clients::outstanding::{Order, Step, Subject};
+use crate::context::{Context, Found};
 use crate::delay::{Delay, LEADER_WAITS_MAX};
-use crate::forward::batching;
 use crate::node::Node;
 use crate::reply::{self, Status};
+use crate::session::follower_reads::FollowerReads;
 use crate::session::{Session, multi};
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
-use crate::{CommandError, distributed};
-use follower::{FollowerReads, Freshness};
+use follower::Freshness;
 use router::{Levels, Router, Way, not_led};
 
 /// Maximum number of times that a request waits for the replica that its partition moves to.

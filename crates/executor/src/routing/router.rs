@@ -10,26 +10,26 @@ use coterie_protocol::{PartitionId, Request, Slot};
 use coterie_replication::peers::OWN;
 use coterie_replication::routes::{self, Route, Routes, WriteQuorums};
 use coterie_replication::{Peer, Quorum, Replication};
-use coterie_store::{Half, Store};
+use coterie_store::Half;
 
+use super::distributed;
 use super::follower::Freshness;
 use crate::batch::Batch;
 use crate::cluster::endpoints::Endpoints;
-use crate::local::idempotency::allow_unrecorded;
+use crate::error::MOVING;
 use crate::node::Node;
 use crate::session::multi::Queue;
+use crate::session::request_ids::allow_unrecorded;
 use crate::session::{Origin, Session};
+use crate::spec::routing_keys::{NO_KEY, is_about_keys, is_reading_script, uses_any_key};
 use crate::spec::{CommandSpec, Flags, Handler, Parts};
-use crate::{CommandError, CommandResult, distributed};
+use crate::{CommandError, CommandResult};
 
 /// Refusal of a write before anything was done (I3).
 pub(crate) const NO_REPLICAS: CommandError =
     CommandError::line("NOREPLICAS Not enough good replicas to write.");
 pub(crate) const NO_REPLICAS_TO_READ: CommandError =
     CommandError::line("NOREPLICAS Not enough good replicas to read.");
-/// Nothing was done, and the client may retry.
-pub const MOVING: CommandError =
-    CommandError::line("TRYAGAIN The partition is migrating to other replicas");
 pub const CROSS_SLOT: CommandError =
     CommandError::line("CROSSSLOT Keys in request don't hash to the same slot");
 
@@ -362,52 +362,11 @@ pub const SPREAD: CommandError = CommandError::line(
     "ERR This command is not allowed in a transaction in a cluster of several nodes, unless that has 'layout single'",
 );
 
-/// Stands in for the keys of a request that names none. Its partition routes the request, and records its id.
-pub const NO_KEY: &[u8] = b"";
-
-/// Returns whether a script only reads, and names keys that replicas can compare.
-fn is_reading_script(spec: &CommandSpec, request: Request<'_>) -> bool {
-    matches!(spec.handler, Handler::Script(_))
-        && spec.flags.contains(Flags::READONLY)
-        && is_about_keys(spec, request)
-}
-
-/// Returns whether a command may use keys without naming any.
-pub(crate) fn uses_any_key(spec: &CommandSpec) -> bool {
-    match spec.handler {
-        Handler::Script(_) => true,
-        Handler::Data(_) => spec.locks.is_all(),
-        _ => false,
-    }
-}
-
-/// Returns the keys by which a replica locks a request. Where one node leads all data, that may be [`NO_KEY`].
-pub fn routing_keys<'r>(
-    store: &Store,
-    spec: &CommandSpec,
-    request: Request<'r>,
-) -> impl Iterator<Item = &'r [u8]> + use<'r> {
-    let keys = spec.keys.of(request);
-    let is_implied = keys.len() == 0
-        && uses_any_key(spec)
-        && (store.layout().count() == 1 || store.promised(PartitionId(0)).0.is_grouped());
-    keys.chain(is_implied.then_some(NO_KEY))
-}
-
 /// Returns whether the leader of a group executes a command of a transaction.
 pub fn is_about_data(spec: &CommandSpec) -> bool {
     match spec.handler {
         Handler::Data(_) | Handler::Script(_) => true,
         Handler::Deferred(_) => spec.flags.contains(Flags::READONLY),
-        _ => false,
-    }
-}
-
-/// Returns whether a command is executed where its keys are. A script without keys can be executed anywhere.
-pub fn is_about_keys(spec: &CommandSpec, request: Request<'_>) -> bool {
-    match spec.handler {
-        Handler::Data(_) => true,
-        Handler::Script(_) => spec.keys.of(request).len() > 0,
         _ => false,
     }
 }

@@ -9,8 +9,9 @@ use coterie_replication::Replication;
 use coterie_replication::commit::waiters::Ticket;
 use coterie_replication::linearizable::{Asked, Leader, ReadIndex};
 
-use super::follower::{self, FollowerReads};
+use super::follower;
 use crate::node::Node;
+use crate::session::follower_reads::FollowerReads;
 use crate::session::{Origin, Session};
 
 /// Any partition stands for the group.

@@ -2,8 +2,10 @@
 
 pub mod backup;
 pub mod client_info;
+pub mod follower_reads;
 pub mod multi;
 pub mod replica;
+pub(crate) mod request_ids;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,15 +16,15 @@ use coterie_disk::wal::LogOffset;
 use coterie_protocol::{DatabaseId, PartitionId, Request, RespVersion};
 use coterie_replication::Operation;
 
+use crate::call::offload_policy::Haste;
 use crate::clients::Client;
 use crate::clients::outstanding::Outstanding;
 use crate::messaging::monitor::Monitor;
 use crate::messaging::pubsub::{Subscriptions, Topic};
 use crate::messaging::tracking::Tracked;
-use crate::offload::Haste;
-use crate::routing::follower::FollowerReads;
 use crate::spec::{CommandSpec, Flags};
 use backup::Reading;
+use follower_reads::FollowerReads;
 use multi::{Queue, Watched};
 use replica::Handshake;
 

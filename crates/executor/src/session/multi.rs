@@ -5,17 +5,13 @@ use std::sync::{Arc, OnceLock};
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_protocol::internal::unit::Unit;
 use coterie_protocol::text::parse_u64;
-use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, Request};
+use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Request};
 
-use super::{Origin, ReplyMode, Session};
-use crate::admission::permissions::is_allowed;
-use crate::batch::Batch;
+use super::{Origin, Session};
+use crate::call::size::request_bytes;
 use crate::clients::reply_memory::SPARE_BYTES;
-use crate::forward::batching;
-use crate::forward::time_limit::request_bytes;
 use crate::node::Node;
-use crate::routing::router::check_queued;
-use crate::spec::{CommandSpec, Databases, Flags, Handler};
+use crate::spec::{CommandSpec, Flags, Handler};
 use crate::table::{self, Command};
 use crate::{CommandError, CommandResult};
 
@@ -31,7 +27,7 @@ pub struct Queue {
     /// The database that its last valid `SELECT` names.
     pub(crate) selected: Option<DatabaseId>,
     flags: Option<Flags>,
-    bytes: usize,
+    pub(crate) bytes: usize,
     memory: Option<Reservation>,
 }
 
@@ -68,7 +64,7 @@ impl Queue {
     }
 
     /// Reserves working memory for the queue with one more request.
-    fn reserve(&mut self, node: &Node, request: Request<'_>) -> CommandResult {
+    pub(crate) fn reserve(&mut self, node: &Node, request: Request<'_>) -> CommandResult {
         let (pool, bytes) = (
             node.engine.working_memory(),
             self.bytes + request_bytes(request),
@@ -144,41 +140,6 @@ pub fn flags(session: &Session, spec: &CommandSpec) -> Flags {
     }
 }
 
-/// Queues a command, and replies with `QUEUED`.
-///
-/// # Errors
-/// The command can't be part of this transaction.
-pub fn enqueue(
-    node: &Node,
-    session: &mut Session,
-    command: &'static Command,
-    request: Request<'_>,
-    out: &mut Vec<u8>,
-    batch: &Batch,
-) -> CommandResult {
-    let resp = session.origin.resp;
-    // The queue is shared only while it is executed.
-    if batch.routes.is_some()
-        && let Some(queue) = &session.queue
-    {
-        let partition = check_queued(node, session, queue, command.spec, request)?;
-        if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
-            queue.partition = partition;
-        }
-    }
-    if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
-        queue.reserve(node, request)?;
-        queue.push(command, request);
-        if command.spec.flags.contains(Flags::ABOUT_CONNECTION)
-            && command.spec.databases == Databases::Selects
-        {
-            queue.selected = database_in(node, request.arg(1)).or(queue.selected);
-        }
-    }
-    ReplyWriter::new(out, resp).simple("QUEUED");
-    Ok(())
-}
-
 /// Handles the refusal of a command: `EXEC` will fail. Returns the error to send instead of `error`, if there is one.
 pub fn refused(
     session: &mut Session,
@@ -234,40 +195,12 @@ impl Session {
     }
 }
 
-/// Returns the [`UNIT`] whose reply is that of the session's `EXEC`. That takes one leader for all keys, and only commands on
-/// keys that leave nothing to do for the client's node.
-pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<OwnedRequest> {
-    let ((routes, _), queue) = (batch.routes.as_ref()?, session.queue.as_ref()?);
-    let is_on_keys = |it: &Queued| {
-        matches!(it.spec().handler, Handler::Data(_))
-            && it.spec().keys.of(it.request()).len() > 0
-            && !it.spec().locks.covers_everything(it.request())
-            && is_allowed(node, session, it.command, it.request())
-    };
-    let (database, leaders) = (
-        session.origin.database,
-        &node.replication()?.ordered.leaders,
-    );
-    let is_plain = routes.is_one_keyspace(database)
-        && !node.engine.store().is_merging()
-        && !batch.config.redirects()
-        && session.tracking.is_none()
-&& session.watched.iter().all(|it| it.database == database)
-        && session.reply_mode == ReplyMode::On
-        && !(queue.failed || queue.commands.is_empty())
-        // In a forwarded batch, the leader would log the replies of reads. A large request is not batched anyway.
-        && (queue.flags().is_write() || leaders.is_ready(PartitionId(0)))
-        && queue.bytes < batching::BYTES_MAX
-        && queue.commands.iter().all(is_on_keys);
-    is_plain.then(|| encode_unit(&session.watched, &queue.commands))
-}
-
 /// Returns the [`UNIT`] of one command, in which that does not block.
 pub(crate) fn unit_of(command: &'static Command, request: OwnedRequest) -> OwnedRequest {
     encode_unit(&[], &[Queued { command, request }])
 }
 
-fn encode_unit(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
+pub(crate) fn encode_unit(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
     // A key without a fingerprint is not watched, since its `WATCH` has failed.
     let watched = watched
         .iter()
@@ -301,7 +234,7 @@ pub fn watched_state<'r>(
 }
 
 /// Returns the database that a word names, if the node has it.
-fn database_in(node: &Node, word: &[u8]) -> Option<DatabaseId> {
+pub(crate) fn database_in(node: &Node, word: &[u8]) -> Option<DatabaseId> {
     let number = parse_u64(word).filter(|it| *it < u64::from(node.engine.store().databases()))?;
     Some(DatabaseId(number as u16))
 }

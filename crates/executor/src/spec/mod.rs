@@ -8,6 +8,7 @@ mod docs;
 mod guarded;
 pub mod key_access;
 mod keys;
+pub mod routing_keys;
 mod spread;
 
 use bitflags::bitflags;

@@ -12,13 +12,14 @@ use coterie_base::working_memory::SMALL_BYTES;
 use coterie_config::Config;
 use coterie_protocol::{OwnedRequest, Request, frame};
 
-use crate::admission::resources::record_bytes;
+use crate::Deferred;
 use crate::batch::Batch;
 use crate::call::SecondStep;
+use crate::call::size::record_bytes;
 use crate::clients::{Charge, Client};
 use crate::messaging::monitor;
 use crate::node::Node;
-use crate::reply::error_line;
+use crate::reply::{error_line, limit};
 use crate::session::multi::is_unit_request;
 use crate::session::{Origin, Session};
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
@@ -26,7 +27,6 @@ use crate::table::{self, Command};
 use crate::telemetry::latency;
 use crate::telemetry::request_latency::Phase;
 use crate::telemetry::slowlog::{PackedArguments, shorten};
-use crate::{Deferred, reply_limit};
 use audit::{Audited, Caller};
 pub use redaction::redacted;
 
@@ -385,8 +385,8 @@ impl Pending {
         // The future ends here, before its command is recorded.
         let reply = std::mem::replace(&mut self.reply, Box::pin(std::future::pending())).await;
         let config = node.config.load_full();
-        if reply == reply_limit::TOO_LARGE {
-            reply_limit::enforce(node, &self.client);
+        if reply == limit::TOO_LARGE {
+            limit::enforce(node, &self.client);
         }
         if let Some(request) = &self.counted {
             let call = (self.command.spec, request.request());

@@ -7,10 +7,11 @@ use std::future::ready;
 use std::sync::Arc;
 
 use coterie_base::offload::aside;
-use coterie_executor::interruption::refusal;
+use coterie_executor::call::interruption::refusal;
 use coterie_executor::node::Node;
+use coterie_executor::reply::limit;
 use coterie_executor::routing::whole_replica::WholeReplica;
-use coterie_executor::{CommandError, Control, Deferred, reply_limit};
+use coterie_executor::{CommandError, Control, Deferred};
 use coterie_protocol::{DatabaseId, OwnedRequest, RespVersion};
 use coterie_search::Index;
 use coterie_series::query::{Kind, Query};
@@ -61,7 +62,7 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
             return Ok(Box::pin(ready(asked.reply(
                 &node,
                 answers,
-                reply_limit::of_server(&config),
+                limit::of_server(&config),
             )?)));
         }
     }
@@ -76,7 +77,7 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
                 .whole()?;
             if !round.advance(&mut answers.series) {
                 let are_large = answers.are_large;
-                let reply = move || asked.reply(&node, answers, reply_limit::of_clients(&config));
+                let reply = move || asked.reply(&node, answers, limit::of_clients(&config));
                 return if are_large {
                     aside(reply).await
                 } else {

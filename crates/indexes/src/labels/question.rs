@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use coterie_base::working_memory::Reservation;
 use coterie_executor::CommandError;
+use coterie_executor::call::interruption::{Progress, refusal};
 use coterie_executor::cold::chunks::load_chunks_blocking;
-use coterie_executor::interruption::{Progress, refusal};
 use coterie_executor::node::Node;
 use coterie_protocol::{OwnedRequest, Request};
 use coterie_search::{Definition, Hit};

@@ -1,7 +1,7 @@
 //! The reason why a request has failed, with its HTTP status and its problem document (RFC 9457).
 
-use coterie_executor::reply::error_line;
-use coterie_executor::{CommandError, reply_limit};
+use coterie_executor::CommandError;
+use coterie_executor::reply::{error_line, limit};
 use hyper::StatusCode;
 use hyper::header::{ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 
@@ -66,7 +66,7 @@ impl ErrorKind {
             b"NOQUORUM" => ErrorKind::Unknown,
             b"OOM" | b"MISCONF" => ErrorKind::Full,
             // The request is right, and the server's limit too low for it.
-            _ if error_line(reply_limit::TOO_LARGE) == Some(line) => ErrorKind::Internal,
+            _ if error_line(limit::TOO_LARGE) == Some(line) => ErrorKind::Internal,
             _ => ErrorKind::Invalid,
         }
     }
@@ -184,7 +184,7 @@ mod tests {
     fn an_unknown_outcome_is_told_apart_from_a_refusal() {
         let status = |reply: &[u8]| ApiError::check(reply).unwrap_err().kind.status().as_u16();
         assert_eq!(status(b"-NOQUORUM x\r\n"), 504);
-        assert_eq!(status(reply_limit::TOO_LARGE), 500);
+        assert_eq!(status(limit::TOO_LARGE), 500);
         assert_eq!(status(b"-CLUSTERDOWN x\r\n"), 503);
         assert_eq!(status(b"-LOADING x\r\n"), 503);
         assert_eq!(status(b"-BUSYKEY x\r\n"), 400);

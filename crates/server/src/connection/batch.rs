@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Buf;
-use coterie_executor::attempt::{Context, Outcome};
+use coterie_engine::transaction::long_commands::Needs;
 use coterie_executor::batch::Batch;
-use coterie_executor::cold::ahead;
+use coterie_executor::context::Context;
 use coterie_executor::delay::Delay;
 use coterie_executor::forward::batching;
-use coterie_executor::node::long_commands::Needs;
-use coterie_executor::pipeline::{FrontEnd, Next, Requests};
-use coterie_executor::prefetch::Prepared;
+use coterie_executor::pipeline::attempt::Outcome;
+use coterie_executor::pipeline::prefetch::Prepared;
+use coterie_executor::pipeline::{FrontEnd, Next, Requests, read_ahead};
 use coterie_executor::session::{ReplyMode, Session};
 use coterie_executor::telemetry::request_latency::Phase;
 use coterie_protocol::{Limits, ProtocolError, ReplyWriter, Request, Scanner};
@@ -161,11 +161,11 @@ impl<S: Stream> Connection<S> {
     fn read_ahead_of(&self, mut delay: Delay, mut start: usize) -> Delay {
         let (mut scanner, database) = (Scanner::new(), self.session.origin.database);
         let end = self.input.len().min(start + AHEAD_BYTES);
-        for _ in 0..ahead::REQUESTS_MAX {
+        for _ in 0..read_ahead::REQUESTS_MAX {
             let rest = &self.input[start..end];
             if delay.is_load()
                 && let Ok(Some(bytes)) = scanner.scan(rest, &Limits::default())
-                && ahead::add_request(&self.node, &mut delay, database, scanner.request(rest))
+                && read_ahead::add_request(&self.node, &mut delay, database, scanner.request(rest))
             {
                 start += bytes;
             } else {

@@ -5,9 +5,9 @@ use std::pin::pin;
 
 use bytes::{Buf, BytesMut};
 use coterie_base::working_memory::{Consumer, Reservation};
-use coterie_executor::attempt::Context;
 use coterie_executor::batch::Batch;
 use coterie_executor::clients::reply_memory::counted_bytes;
+use coterie_executor::context::Context;
 use coterie_executor::working_memory;
 use coterie_protocol::{Limits, Scanner};
 

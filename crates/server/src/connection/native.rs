@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Buf;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::node::Node;
-use coterie_executor::reply_limit::Held;
+use coterie_executor::reply::limit::Held;
 use coterie_executor::session::Origin;
 use coterie_executor::working_memory;
 use coterie_protocol::RespVersion;

@@ -5,12 +5,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_executor::attempt::{Outcome, attempt};
+use coterie_engine::transaction::long_commands::Needs;
 use coterie_executor::batch::Batch;
 use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
-use coterie_executor::node::long_commands::Needs;
 use coterie_executor::offload::run_aside;
+use coterie_executor::pipeline::attempt::{Outcome, attempt};
 use coterie_executor::retry::{Retry, Thread, retry};
 use coterie_executor::session::Session;
 use coterie_executor::statistics::Pending;

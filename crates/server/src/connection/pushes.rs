@@ -4,10 +4,10 @@
 //! the replies of a *segment* of the pipeline wait for a fence, and the messages that have come by then go before them.
 //! An invalidation follows a read of its key, though: the client would otherwise cache the old value for ever.
 
-use coterie_executor::attempt::Outcome;
 use coterie_executor::batch::Batch;
 use coterie_executor::messaging::pubsub::pushed_by_thread;
 use coterie_executor::messaging::tracking::{Invalidation, KeySet};
+use coterie_executor::pipeline::attempt::Outcome;
 use coterie_executor::session::{Session, multi};
 use coterie_executor::spec::{CommandSpec, Flags};
 use coterie_executor::table;

@@ -12,15 +12,15 @@ use coterie_base::working_memory::SMALL_BYTES;
 use coterie_cluster::transport::{CallId, Inbound};
 use coterie_config::acl::Account;
 use coterie_executor::admission::permissions;
-use coterie_executor::attempt::{Context, Outcome};
 use coterie_executor::batch::Batch;
-use coterie_executor::cold::ahead;
+use coterie_executor::call::offload_policy::Haste;
 use coterie_executor::commit;
+use coterie_executor::context::Context;
 use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
-use coterie_executor::offload::Haste;
-use coterie_executor::pipeline::{FrontEnd, Next};
-use coterie_executor::prefetch::Prepared;
+use coterie_executor::pipeline::attempt::Outcome;
+use coterie_executor::pipeline::prefetch::Prepared;
+use coterie_executor::pipeline::{FrontEnd, Next, read_ahead};
 use coterie_executor::reply::{REPLY_LOST, Status, error_line};
 use coterie_executor::session::Session;
 use coterie_executor::spec::Handler;
@@ -161,7 +161,12 @@ impl ForwardedBatch {
                 Outcome::Later(mut delay) => {
                     let Cursor { call, count, .. } = &self.cursor;
                     let later = (self.cursor.next() + 1..*count).map(|index| call.request(index));
-                    ahead::add_requests(&node, &mut delay, self.session.origin.database, later);
+                    read_ahead::add_requests(
+                        &node,
+                        &mut delay,
+                        self.session.origin.database,
+                        later,
+                    );
                     self.commit(&node).await;
                     delay.over(&node).await;
                     self = self.execute_alone(&node).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_cluster::transport::{CallId, Inbound};
 use coterie_executor::node::Node;
-use coterie_executor::prefetch::prepare;
+use coterie_executor::pipeline::prefetch::prepare;
 use coterie_protocol::internal::batch::{Call, queue_of};
 use coterie_store::{PREFETCH_KEYS, Prefetch, Store};
 use tokio::sync::mpsc;

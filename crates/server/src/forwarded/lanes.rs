@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use coterie_base::test_hooks::watch;
-use coterie_executor::routing::router::routing_keys;
+use coterie_executor::spec::routing_keys::routing_keys;
 use coterie_executor::spec::{CommandSpec, Flags, Handler};
 use coterie_protocol::{PartitionId, Request};
 use coterie_store::Store;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use coterie_base::strand;
 use coterie_cluster::transport::{Inbound, Service};
-use coterie_executor::forward::time_limit::time_limit;
+use coterie_executor::cluster::time_limit::time_limit;
 use coterie_executor::node::Node;
 use coterie_replication::Peer;
 use coterie_replication::peers::grace::LATE_TOLD_EVERY;

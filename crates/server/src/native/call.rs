@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_base::working_memory::Consumer;
 use coterie_executor::node::Node;
-use coterie_executor::reply_limit::Held;
+use coterie_executor::reply::limit::Held;
 use coterie_executor::session::{Consistency, Origin, Session};
 use coterie_executor::{CommandError, Pipeline, execute, reply};
 use coterie_protocol::internal::client::{ClientCall, executed, read_call};

@@ -18,7 +18,7 @@ pub(crate) use call::Call;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_cluster::transport::{CallId, Inbound};
 use coterie_executor::node::Node;
-use coterie_executor::reply_limit::Held;
+use coterie_executor::reply::limit::Held;
 use coterie_executor::session::Origin;
 use coterie_executor::working_memory;
 use tokio::runtime::Handle;

@@ -9,22 +9,24 @@ use coterie_protocol::{ReplyWriter, Request};
 use coterie_store::effect::Effect;
 
 use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
-use crate::admission::resources::{UNCHECKED_BYTES, check_growth};
 use crate::batch::Batch;
-use crate::blocking::Patience;
-use crate::local::Data;
+use crate::call::offload_policy::Haste;
+use crate::call::size::{UNCHECKED_BYTES, check_growth};
+use crate::call::wait::Patience;
+use crate::error::MOVING;
 use crate::local::handler::{call_control, call_data, count_lookups};
+use crate::local::{Data, key_locks};
 use crate::messaging::tracking::Writer;
 use crate::node::Node;
-use crate::offload::Haste;
-use crate::reply::write_failure;
-use crate::routing::router::{MOVING, may_lock_any};
+use crate::reply::{limit, write_failure};
+use crate::routing::distributed;
+use crate::routing::router::may_lock_any;
 use crate::session::{Session, track_read};
 use crate::spec::{CommandSpec, Flags, Handler, ScriptHandler};
 use crate::statistics::{Pending, finish, finish_in_script, show_script};
 use crate::table::{self, Command};
 use crate::telemetry::statistics::Tally;
-use crate::{CommandError, CommandResult, Deferred, distributed, reply_limit};
+use crate::{CommandError, CommandResult, Deferred};
 
 /// Number of arguments up to which a write may build its effects before they are reserved.
 const UNRESERVED_ARGUMENTS: usize = 1024;
@@ -91,14 +93,14 @@ impl Unit<'_> {
             return self.run_script(command, script, request, out);
         }
         if self.transaction.has_key_locks() {
-            distributed::check_locks(&mut self.transaction, command.spec, request)?;
+            key_locks::check_locks(&mut self.transaction, command.spec, request)?;
         }
         self.transaction
             .begin_command(!self.session.origin.no_touch, later_bytes);
         self.is_wide |= self.session.origin.database != self.database;
         let limit = match to_end {
             // A script may read more than its client may be sent.
-            Some(_) => reply_limit::of_server(&self.batch.config),
+            Some(_) => limit::of_server(&self.batch.config),
             None => self.replies.room(),
         };
         self.commands = self.commands.saturating_add(1);

@@ -2,6 +2,8 @@
 
 mod commands;
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,19 +15,19 @@ use coterie_protocol::{DatabaseId, PartitionId, Request};
 use coterie_store::Store;
 
 use super::idempotency::Once;
-use crate::admission::resources::record_bytes;
 use crate::admission::{Source, admit};
 use crate::batch::Batch;
+use crate::batch::held::Named;
+use crate::call::offload_policy::Haste;
+use crate::call::size::record_bytes;
 use crate::cold::ahead::pin_commands;
 use crate::cold::load_values;
-use crate::commit::conditions::await_record;
-use crate::distributed::Remote;
+use crate::conditions::await_record;
 use crate::node::Node;
-use crate::offload::Haste;
-use crate::offload::narrowing::{self, Named};
-use crate::reply_limit::{self, Budget};
+use crate::offload::narrowing;
+use crate::reply::limit::{self, Budget};
 use crate::routing::router::{Levels, may_execute, may_lock_any, not_led};
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Flags, Handler};
 use crate::statistics::Pending;
 use crate::table::Command;
@@ -144,7 +146,21 @@ pub struct Unit<'u> {
     /// The undeclared key that a script could not lock.
     pub(super) missed_key: Option<Vec<u8>>,
     /// Executes the data commands instead, if this is a script in a distributed transaction.
-    pub remote: Option<Remote>,
+    pub remote: Option<Box<dyn Remote>>,
+}
+
+/// Executes the data commands of a script at the leaders of their keys.
+pub trait Remote {
+    /// Executes a command, and blocks until its reply is there. `None` if it uses no data, and is executed here.
+    fn call(
+        &mut self,
+        origin: &Origin,
+        spec: &'static CommandSpec,
+        request: Request<'_>,
+    ) -> Result<Option<Vec<u8>>, CommandError>;
+
+    /// Returns the time of waiting for other nodes that does not count against the script's limit.
+    fn excused(&self) -> Rc<Cell<Duration>>;
 }
 
 /// Returns whether a unit holds up the other requests of its node, and so must start over on another thread once it is long.
@@ -401,7 +417,7 @@ impl<'u> Unit<'u> {
         let has_effect = self.transaction.has_changes() || self.transaction.has_messages();
         if has_effect && self.replies.is_exceeded() {
             self.replies.enforce(self.node, &self.session.origin.client);
-            return Err(reply_limit::stop());
+            return Err(limit::stop());
         }
         match &self.once {
             Some(once) => once.reserve(self.node, &mut self.transaction, reply),

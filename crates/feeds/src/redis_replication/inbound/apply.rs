@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_executor::clients::Client;
-use coterie_executor::forward::time_limit::tolerance;
+use coterie_executor::cluster::time_limit::tolerance;
 use coterie_executor::node::Node;
 use coterie_executor::reply::{Replies, Status};
 use coterie_executor::session::{Origin, Session};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use coterie_base::offload::aside;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_executor::cluster::time_limit::tolerance;
 use coterie_executor::feeds::region::{Region, Role};
-use coterie_executor::forward::time_limit::tolerance;
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use coterie_protocol::remote::Reply;

@@ -7,8 +7,8 @@ mod replies;
 
 use std::sync::Arc;
 
-use coterie_executor::refusals::{is_refusal, runs_script};
 use coterie_executor::reply::error_line;
+use coterie_executor::reply::refusals::{is_refusal, runs_script};
 use coterie_executor::{Flags, table};
 use coterie_protocol::{OwnedRequest, RespVersion};
 use hyper::Method;

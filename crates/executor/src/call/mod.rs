@@ -1,5 +1,10 @@
 //! Context that command handlers work with.
 
+pub mod interruption;
+pub mod offload_policy;
+pub mod size;
+pub mod wait;
+
 use std::future::{Future, ready};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -15,15 +20,15 @@ use coterie_store::effect::Effect;
 use coterie_store::value::module::Tag;
 use futures_util::{FutureExt, TryFutureExt};
 
-use crate::admission::resources::{UNCHECKED_BYTES, check_growth, record_bytes};
-use crate::blocking::Patience;
 use crate::cluster::is_cluster;
 use crate::node::Node;
-use crate::offload::Haste;
-use crate::reply::{encoded, error};
+use crate::reply::{encoded, error, limit};
 use crate::session::Session;
 use crate::spec::{CommandSpec, Flags};
-use crate::{CommandError, CommandResult, reply_limit};
+use crate::{CommandError, CommandResult};
+use offload_policy::Haste;
+use size::{UNCHECKED_BYTES, check_growth, record_bytes};
+use wait::Patience;
 
 /// Size of changes from which making them a second time takes longer than the wait for room.
 const COSTLY_BYTES: usize = 32 << 20;
@@ -156,7 +161,7 @@ impl Call<'_, '_> {
     #[inline]
     pub fn reserve_bytes(&mut self, bytes: usize) -> CommandResult {
         if self.reply.has_overflowed() {
-            return Err(reply_limit::stop());
+            return Err(limit::stop());
         }
         (self.transaction).reserve_changes(bytes, || record_bytes(self.request))?;
         self.transaction.expect_reply_bytes(self.reply.len());

@@ -1,9 +1,12 @@
 //! What consecutive requests share: one time, one version of the settings and routes, and their counters.
 
+pub mod held;
+
 use std::sync::Arc;
 
 use coterie_config::Config;
 use coterie_engine::Moment;
+use coterie_engine::transaction::long_commands::Running;
 use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
 use coterie_replication::linearizable::ReadIndex;
@@ -12,10 +15,9 @@ use coterie_replication::{EpochGuard, ReadKey, Routes};
 use crate::call::SecondStep;
 use crate::metadata::lease::MetadataState;
 use crate::node::Node;
-use crate::node::long_commands::Running;
-use crate::offload::narrowing::Held;
-use crate::reply_limit;
+use crate::reply::limit;
 use crate::telemetry::statistics::Tally;
+use held::Held;
 
 /// State that the commands of one batch share.
 pub struct Batch {
@@ -59,7 +61,7 @@ impl Batch {
         let began_ns = replication.map(|_| coterie_base::clock::now_ns());
         Batch {
             moment: node.moment(&config),
-            reply_limit: reply_limit::of_clients(&config),
+            reply_limit: limit::of_clients(&config),
             config,
             ticks: node.ticks.raw(),
             tally: Tally::default(),
@@ -95,6 +97,6 @@ impl Batch {
     pub(crate) fn refresh_settings(&mut self, node: &Node) {
         self.config = node.config.load_full();
         self.moment = node.moment(&self.config);
-        self.reply_limit = reply_limit::of_clients(&self.config);
+        self.reply_limit = limit::of_clients(&self.config);
     }
 }

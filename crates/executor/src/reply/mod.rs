@@ -2,6 +2,9 @@
 //!
 //! Handlers and other nodes deliver RESP, in which the error code has that meaning (I3). Only this file interprets codes.
 
+pub mod limit;
+pub mod refusals;
+
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,10 +13,10 @@ use coterie_protocol::{Frame, ReplyWriter, Request, RespVersion, frame};
 use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
 
+use crate::CommandError;
 use crate::node::Node;
-use crate::refusals::{is_refusal, runs_script};
 use crate::table::Command;
-use crate::{CommandError, reply_limit};
+use refusals::{is_refusal, runs_script};
 
 /// The encoded `OK`, which is the same in both versions of the protocol.
 pub const OK: &[u8] = b"+OK\r\n";
@@ -135,7 +138,7 @@ impl<B: AsRef<[u8]>> Reply<B> {
     pub fn is_final(&self) -> bool {
         !self.status.needs_leader()
             || self.error() == Some(REPLY_LOST.as_bytes())
-            || self.bytes.as_ref() == reply_limit::DROPPED
+            || self.bytes.as_ref() == limit::DROPPED
     }
 
     /// Returns the value or the error. A reply that the session has turned off counts as null.
@@ -322,6 +325,6 @@ mod tests {
             Status::Refused(Refusal::Overloaded)
         );
         assert_eq!(Status::of(b"-BUSYKEY Target key\r\n"), Status::Failed);
-        assert_eq!(Status::of(reply_limit::TOO_LARGE), Status::Failed);
+        assert_eq!(Status::of(limit::TOO_LARGE), Status::Failed);
     }
 }

@@ -1,6 +1,9 @@
 //! Executes commands that span partitions in a cluster: splits them, executes each part where its data is, and combines
 //! the replies.
 
+pub(crate) mod flush;
+pub mod whole_partitions;
+
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,18 +19,20 @@ use coterie_replication::{Operation, Peer, Replication};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::flush::{self, Pass};
-use super::linearizable::ELECTED_WITHIN;
-use super::time_limit::{answer_within, request_bytes, time_limit, tolerance};
-use super::whole_partitions::{WholePartitions, needs_leader};
+use crate::call::size::request_bytes;
 use crate::cluster::masters::{own_share, scanned_share};
+use crate::cluster::time_limit::{time_limit, tolerance};
+use crate::forward::linearizable::ELECTED_WITHIN;
+use crate::forward::time_limit::answer_within;
 use crate::node::Node;
+use crate::reply::limit::{self, Budget};
 use crate::reply::{OK, Refusal, Reply, Status, WRITE_UNKNOWN, encoded, error};
-use crate::reply_limit::{self, Budget};
 use crate::routing::leader::have_majorities;
 use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Flags, Parts};
 use crate::{CommandError, Deferred, execute_one};
+use flush::Pass;
+use whole_partitions::{WholePartitions, needs_leader};
 
 /// Number of attempts to execute a part whose node has failed, unless a majority is electing another leader.
 const TRIES: u32 = 30;
@@ -186,7 +191,7 @@ async fn execute_split(
     mut split: Split,
     writes: bool,
 ) -> Vec<u8> {
-    let limit = reply_limit::of_clients(&node.config.load());
+    let limit = limit::of_clients(&node.config.load());
     let replies: Arc<Mutex<Budget>> = Arc::new(Mutex::new(Budget::new(limit)));
     let mut tasks = JoinSet::new();
     for (index, part) in split.requests.drain(..).enumerate() {
@@ -230,7 +235,7 @@ fn put_in_order(
             _ => return reply.clone(),
         }
     }
-    reply_limit::build(resp, limit, |reply| {
+    limit::build(resp, limit, |reply| {
         reply.array(places.len());
         places.iter().for_each(|place| reply.raw(values[place]));
     })
@@ -466,7 +471,7 @@ async fn execute_on(
     let count = node.engine.store().layout().count();
     let bits = partitions.map_or_else(Vec::new, |partitions| to_bits(partitions, count, &spared));
     let limit = time_limit(node, request_bytes(request.request()));
-    let answer = super::send(
+    let answer = crate::forward::send(
         peer,
         &session,
         epoch,

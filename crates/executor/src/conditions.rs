@@ -9,10 +9,9 @@ use coterie_replication::{Replication, Routes};
 
 use crate::batch::Batch;
 use crate::clients::outstanding::{HeldReply, IfDiscarded, Led, Outstanding, Read, Subject};
-use crate::forward::batching;
 use crate::node::Node;
 use crate::routing::router::Levels;
-use crate::routing::subject_of;
+use crate::routing::{batching, subject_of};
 use crate::session::Session;
 use crate::spec::{CommandSpec, Flags};
 

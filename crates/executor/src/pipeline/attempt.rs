@@ -5,27 +5,35 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::{PartitionId, Request};
+use bytes::Bytes;
+use coterie_base::working_memory::Overdraft;
+use coterie_engine::transaction::long_commands::Needs;
+use coterie_protocol::{OwnedRequest, PartitionId, Request};
+use tokio::task::JoinError;
 
+use super::handlers;
+use super::multi::{as_unit, enqueue};
 use crate::admission::{Source, admit, permissions};
 use crate::batch::Batch;
 use crate::clients::outstanding::Order;
-use crate::commit::conditions::{hold_publication, hold_reply, hold_unlogged};
+use crate::conditions::{hold_publication, hold_reply, hold_unlogged};
+use crate::context::{Context, Found};
 use crate::delay::Delay;
-use crate::forward::{self, batching, scatter};
+use crate::forward::{self, batching};
 use crate::local::transaction::Opening;
 use crate::node::Node;
-use crate::pipeline::FrontEnd;
-use crate::prefetch::{Prepared, locate};
+use crate::offload::{self, run_aside};
+use crate::pipeline::prefetch::{Prepared, locate};
+use crate::pipeline::{FrontEnd, flush};
 use crate::reply::{write_error, write_failure};
 use crate::retry::delay_after;
 use crate::routing::router::{Here, Levels, Way};
-use crate::routing::{Routed, follower, route};
+use crate::routing::{self, Routed, follower, route};
 use crate::session::{Session, multi, track_read};
 use crate::spec::{Flags, Handler, Parts};
 use crate::statistics::{self, Pending};
 use crate::table::{self, Command};
-use crate::{CommandError, Deferred, blocking, distributed, flush, local, offload, working_memory};
+use crate::{CommandError, Deferred, blocking, distributed, local, scatter, working_memory};
 
 /// Result of an attempt.
 pub enum Outcome {
@@ -74,40 +82,7 @@ pub(crate) fn attempt_prepared(
     context.run::<dyn FrontEnd>(&[prepared], &mut Alone).1
 }
 
-/// A request with its command.
-pub(crate) type Found<'r> = (&'static Command, Request<'r>);
-
-/// The state that the stages work on.
-pub struct Context<'c> {
-    pub node: &'c Arc<Node>,
-    pub session: &'c mut Session,
-    /// The replies so far.
-    pub out: &'c mut Vec<u8>,
-    pub batch: &'c mut Batch,
-}
-
-impl<'c> Context<'c> {
-    #[inline(always)]
-    pub fn new(
-        node: &'c Arc<Node>,
-        session: &'c mut Session,
-        out: &'c mut Vec<u8>,
-        batch: &'c mut Batch,
-    ) -> Self {
-        Context {
-            node,
-            session,
-            out,
-            batch,
-        }
-    }
-
-    /// Borrows it for a shorter time. A call on the copy lets the original stay in registers.
-    #[inline(always)]
-    pub(crate) fn reborrow(&mut self) -> Context<'_> {
-        Context::new(self.node, self.session, self.out, self.batch)
-    }
-
+impl Context<'_> {
     /// Continues if a request is admitted. A refusal is logged, counted and answered here.
     #[inline(always)]
     pub(crate) fn admit(&mut self, call: Found<'_>, source: Source) -> ControlFlow<Outcome> {
@@ -138,7 +113,7 @@ impl<'c> Context<'c> {
             });
         }
         if multi::is_exec(spec)
-            && let Some(unit) = multi::as_unit(node, session, self.batch)
+            && let Some(unit) = as_unit(node, session, self.batch)
         {
             return Break(self.execute_as_unit(call, unit.request()));
         }
@@ -209,7 +184,7 @@ impl<'c> Context<'c> {
             unsent_bytes: start,
         };
         let result = match failure {
-            None => local::run(opening, spec, request, self.out),
+            None => handlers::run(opening, spec, request, self.out),
             Some(CommandError::NotLocked) => {
                 local::run_with_links(opening, spec, request, self.out)
             }
@@ -260,7 +235,7 @@ impl<'c> Context<'c> {
             (self.session.outstanding.memory).track(self.node.engine.working_memory(), self.out);
         }
         if matches!((error, freshness), (CommandError::NotLocked, None))
-            && distributed::takes_over(self.node, &self.session.origin, request)
+            && routing::distributed::takes_over(self.node, &self.session.origin, request)
         {
             return Some(self.execute_distributed(call));
         }
@@ -333,7 +308,7 @@ impl<'c> Context<'c> {
     #[inline(never)]
     fn enqueue(&mut self, (command, request): Found<'_>) -> Outcome {
         let (node, session, start) = (self.node, &mut *self.session, self.out.len());
-        if let Err(error) = multi::enqueue(node, session, command, request, self.out, self.batch) {
+        if let Err(error) = enqueue(node, session, command, request, self.out, self.batch) {
             if error.lacks_memory()
                 && let Some(delay) = working_memory::delay(node, session, request)
             {
@@ -354,7 +329,7 @@ impl<'c> Context<'c> {
         track_read(session.tracking.as_deref(), spec, request);
         let Way::Forward(partition, peer) = way else {
             if !spec.locks.is_all() && spec.parts == Parts::Refused
-                || distributed::takes(node, &session.origin, spec)
+                || routing::distributed::takes(node, &session.origin, spec)
             {
                 return self.execute_distributed(call);
             }
@@ -458,4 +433,31 @@ impl<'c> Context<'c> {
 pub(crate) fn is_http(request: Request<'_>) -> bool {
     let name = request.name();
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
+}
+
+/// Makes an attempt on another thread, with a reply of at most `reply_limit` bytes.
+///
+/// # Errors
+/// As for [`run_aside`]. The request is gone then, too.
+pub async fn attempt_offloaded(
+    node: &Arc<Node>,
+    lent: (&mut Session, &mut Vec<u8>),
+    (request, reply_limit): (&mut OwnedRequest, usize),
+    needs: Option<Needs>,
+) -> Result<Outcome, JoinError> {
+    let owned = std::mem::take(request);
+    let work = move |node: &Arc<Node>, session: &mut Session, out: &mut Vec<u8>| {
+        let _overdraft = session.origin.is_link.then(Overdraft::allow);
+        let outcome = Batch::with(node, |batch| {
+            batch.reply_limit = match session.origin.is_link {
+                true => crate::reply::limit::OF_REPLAYS,
+                false => batch.reply_limit.min(reply_limit),
+            };
+            attempt(node, session, owned.request(), out, batch)
+        });
+        (outcome, owned)
+    };
+    let (outcome, owned) = run_aside(node, lent, (needs, Bytes::new()), work).await?;
+    *request = owned;
+    Ok(outcome)
 }

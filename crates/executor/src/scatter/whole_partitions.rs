@@ -12,7 +12,7 @@ use coterie_store::Half;
 use tokio::time::Instant;
 
 use super::flush::Pass;
-use super::time_limit::time_limit;
+use crate::cluster::time_limit::time_limit;
 use crate::node::Node;
 use crate::session::{Consistency, Origin};
 
@@ -89,7 +89,7 @@ impl WholePartitions {
     }
 
     /// Returns whether the leader of this partition answers a read for all, as that of their group.
-    pub(super) fn has_one_leader(&self, partition: PartitionId) -> bool {
+    pub(crate) fn has_one_leader(&self, partition: PartitionId) -> bool {
         let is_grouped = |it: &Arc<Replication>| it.ordered.leaders.term(partition).is_grouped();
         self.pass.is_none()
             && !self.takes_any

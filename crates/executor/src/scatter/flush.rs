@@ -9,13 +9,14 @@ use coterie_engine::Scope;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Request};
 use coterie_store::effect::Effect;
 
-use super::scatter::{combine, doubt, everywhere, scanned};
+use super::{combine, doubt, everywhere, scanned};
 use crate::admission::seal::SEALED;
 use crate::clients::outstanding::Outstanding;
-use crate::commit::conditions::await_commit;
+use crate::conditions::await_commit;
+use crate::error::MOVING;
 use crate::node::Node;
 use crate::reply::{OK, Status, WRITE_UNKNOWN, cleared_only, error};
-use crate::routing::router::{MOVING, Router, may_execute};
+use crate::routing::router::{Router, may_execute};
 use crate::session::{Origin, Session};
 use crate::{CommandError, CommandResult, Deferred, commit};
 

@@ -1,4 +1,6 @@
 //! The entry point: executes requests in their order, and returns their outcomes once they are committed.
+//!
+//! The parts and retries of a request begin here, too: a stage submits them as a front end would.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -7,32 +9,33 @@ use std::sync::Arc;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::topology::BoxFuture;
 use coterie_config::Config;
+use coterie_engine::transaction::long_commands::Needs;
 use coterie_protocol::internal::request_id::{NO_ID, RequestId};
 use coterie_protocol::{OwnedRequest, ReplyWriter, Request};
 use coterie_replication::Operation;
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
-use crate::attempt::{Context, Outcome, is_http};
 use crate::batch::Batch;
-use crate::cold::ahead;
+use crate::call::offload_policy::Haste;
+use crate::context::Context;
 use crate::delay::Delay;
 use crate::forward::batching;
 use crate::local::idempotency::records_id;
 use crate::node::Node;
-use crate::node::long_commands::Needs;
-use crate::offload::{Haste, attempt_offloaded};
-use crate::pipeline::{FrontEnd, Next};
-use crate::prefetch::Prepared;
+use crate::pipeline::attempt::{Outcome, attempt_offloaded, is_http};
+use crate::pipeline::prefetch::Prepared;
+use crate::pipeline::{FrontEnd, Next, read_ahead};
+use crate::reply::limit::{self, Budget, Held};
 use crate::reply::{Refusal, Replies, Reply, Status};
-use crate::reply_limit::{self, Budget, Held};
 use crate::retry::{Retry, Thread, retry};
-use crate::routing::follower::FollowerReads;
-use crate::session::Session;
+use crate::routing::distributed::{needs_other_partitions, takes_over};
+use crate::session::follower_reads::FollowerReads;
+use crate::session::{Origin, Session};
 use crate::spec::Flags;
 use crate::statistics::Pending;
 use crate::telemetry::request_latency::{Phase, Timer};
-use crate::{CommandError, CommandResult, commit, table};
+use crate::{CommandError, CommandResult, Deferred, commit, distributed, table};
 
 /// Maximum number of requests that share a batch and one wait for their commit.
 const BATCH_REQUESTS: usize = 256;
@@ -128,7 +131,7 @@ impl<'r> Pipeline<'r> {
 
     /// Returns what is left for further replies, since all are in memory together.
     fn budget(&self, config: &Config, out: &[u8]) -> Budget {
-        let limit = reply_limit::of_server(config).min(self.reply_bytes_max.unwrap_or(usize::MAX));
+        let limit = limit::of_server(config).min(self.reply_bytes_max.unwrap_or(usize::MAX));
         Budget::new(limit.saturating_sub(out.len()))
     }
 }
@@ -202,6 +205,19 @@ pub async fn execute_one(node: &Arc<Node>, session: &mut Session, request: &Owne
     )
 }
 
+/// Executes a request as a distributed transaction, if its leader's `reply` says that it needs other partitions.
+#[inline]
+pub(crate) fn take_over(
+    node: &Arc<Node>,
+    origin: &Origin,
+    request: Request<'_>,
+    operation: Option<&Operation>,
+    reply: &[u8],
+) -> Option<Deferred> {
+    (needs_other_partitions(reply) && takes_over(node, origin, request))
+        .then(|| distributed::execute(node, origin, request, operation.cloned()))
+}
+
 /// The progress of a pipeline.
 struct Execution<'s, 'r> {
     session: &'s mut Session,
@@ -232,7 +248,7 @@ impl Retry for Execution<'_, '_> {
         let later = self.pipeline.requests[self.next() + 1..]
             .iter()
             .map(OwnedRequest::request);
-        ahead::add_requests(node, &mut delay, self.session.origin.database, later);
+        read_ahead::add_requests(node, &mut delay, self.session.origin.database, later);
         if !delay.is_for_long_command() {
             self.pipeline.turn = None;
         }
@@ -426,7 +442,7 @@ impl FrontEnd for Cursor<'_> {
         }
         let room = self.pipeline.budget(&cx.batch.config, cx.out).room();
         cx.batch.reply_limit = match self.pipeline.is_committed(cx.session) {
-            true => reply_limit::OF_REPLAYS,
+            true => limit::OF_REPLAYS,
             false => cx.batch.reply_limit.min(room),
         };
         let Err(error) = self.prepare(request, &mut cx) else {
