@@ -2,7 +2,7 @@
 //!
 //! Times are per operation. Memory usage is printed first.
 
-use coterie_protocol::{Actor, Version};
+use coterie_protocol::{Incarnation, Version};
 use coterie_store::containers::{Bound, Keyed, ScoreIndex, Scored, Sequence, SortedSet};
 use coterie_store::effect::StringEncoding;
 use coterie_store::{Entry, Hashed, Parts};
@@ -55,7 +55,7 @@ fn member(n: u64, score: f64) -> Member {
         encoding: StringEncoding::Raw,
         expire_at: None,
         version: Version::from_bits(1),
-        actor: Actor(1),
+        incarnation: Incarnation(1),
         access: 0,
     }))
 }

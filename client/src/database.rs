@@ -8,7 +8,7 @@ use coterie_protocol::internal::client::{add_request, begin_execute, read_execut
 use coterie_protocol::internal::execute::ExecuteHead;
 use coterie_protocol::internal::login::{SignedBlock, begin_signed};
 use coterie_protocol::internal::request_id::{BLOCK, RequestId, tags};
-use coterie_protocol::{Actor, DatabaseId, Frame, Slot, frame};
+use coterie_protocol::{DatabaseId, Frame, Incarnation, Slot, frame};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -146,7 +146,7 @@ impl Run {
     fn call_overhead(&self) -> usize {
         // A signed block follows its kind and count.
         3 + SignedBlock::BYTES
-            + tags(&[Some(RequestId::new(Actor(0), 0, 0))]).len()
+            + tags(&[Some(RequestId::new(Incarnation(0), 0, 0))]).len()
             + begin_execute(&self.head).len()
     }
 

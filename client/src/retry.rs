@@ -112,7 +112,7 @@ impl Pending {
 
 #[cfg(test)]
 mod tests {
-    use coterie_protocol::{Actor, OwnedRequest};
+    use coterie_protocol::{Incarnation, OwnedRequest};
 
     use super::*;
 
@@ -130,7 +130,7 @@ mod tests {
     /// Returns the verdict after the last of several attempts.
     fn last(name: &str, has_id: bool, attempts: impl IntoIterator<Item = Sent>) -> Verdict {
         let mut pending = Pending::new(0, &Command::new(OwnedRequest::new(&[name, "k"])));
-        pending.id = has_id.then(|| RequestId::new(Actor(1), 1, 1));
+        pending.id = has_id.then(|| RequestId::new(Incarnation(1), 1, 1));
         let verdicts = attempts.into_iter().map(|sent| pending.judge(sent));
         verdicts.last().unwrap()
     }

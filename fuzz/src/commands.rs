@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::mem::ManuallyDrop;
 
 use coterie_executor::{Handler, table};
-use coterie_protocol::{Actor, DatabaseId, OwnedRequest, Stamp};
+use coterie_protocol::{DatabaseId, Incarnation, OwnedRequest, Stamp};
 use coterie_store::effect::Stamped;
 use coterie_store::{AccessClock, Partition};
 use crc::{CRC_64_REDIS, Crc};
@@ -49,7 +49,7 @@ fn replayed(run: impl FnOnce(&mut Fixture) -> bool) -> bool {
     fixture.records(start, |record| {
         for read in Stamped::new(
             record.database,
-            Stamp::new(record.version, Actor(0)),
+            Stamp::new(record.version, Incarnation(0)),
             record.payload,
         ) {
             let (database, effect, stamp) = read.unwrap();

@@ -1,9 +1,9 @@
 //! Target for effects, as logs, checkpoints and peers bring them.
 
 use coterie_engine::effects_of;
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 use coterie_store::effect::{Effect, Effects, Stamped};
-use coterie_store::{AccessClock, Entry, Half, Partition, insert_changes};
+use coterie_store::{AccessClock, ConsistencyMode, Entry, Partition, insert_changes};
 
 use crate::contents::{contents, entries, value};
 use crate::node::{Fixture, NOW_MS, PARTITION};
@@ -50,16 +50,17 @@ fn run(input: &[u8]) -> bool {
         return false;
     }
     let mut is_accepted = false;
-    for half in [Half::Ordered, Half::Merging] {
-        let read = || Stamped::new(DatabaseId(0), Stamp::new(START, Actor(1)), input).of(half);
+    for mode in [ConsistencyMode::Linearizable, ConsistencyMode::Eventual] {
+        let read =
+            || Stamped::new(DatabaseId(0), Stamp::new(START, Incarnation(1)), input).of(mode);
         let changes: Vec<_> = read().flatten().collect();
         for (database, effect, _) in &changes {
             let encoded = written(|out| effect.encode(out));
             assert!(Effects::new(*database, &encoded).eq([Ok((*database, *effect))]));
         }
-        match half {
-            Half::Ordered => apply(&changes),
-            Half::Merging => merge(&changes),
+        match mode {
+            ConsistencyMode::Linearizable => apply(&changes),
+            ConsistencyMode::Eventual => merge(&changes),
         }
         is_accepted |= read().count() == changes.len();
     }
@@ -85,7 +86,7 @@ fn apply(changes: &[Change<'_>]) {
                     .map(|entry| value(entry, 0))
             };
             let before = read(&partition);
-            let aside = partition.set_aside(database, effect, version);
+            let aside = partition.save_undo_image(database, effect, version);
             partition.apply(database, effect, version, &access);
             partition.undo(database, key, aside);
             assert_eq!(read(&partition), before, "{effect:?} is not undone");
@@ -112,7 +113,7 @@ fn apply(changes: &[Change<'_>]) {
     copy.set_change_time(Some(0));
     for (database, entry) in entries(&partition) {
         let Some(list) = entry.list() else { continue };
-        for change in insert_changes(Some(list), list.len(), &[b"new"], Actor(0)) {
+        for change in insert_changes(Some(list), list.len(), &[b"new"], Incarnation(0)) {
             copy.apply(database, &change.to_effect(entry.key()), START, &access);
         }
         let longer = copy.find(database, entry.key(), 0).unwrap().list().unwrap();
@@ -124,8 +125,8 @@ fn apply(changes: &[Change<'_>]) {
 fn merge(changes: &[Change<'_>]) {
     let access = AccessClock::new(NOW_MS, None);
     let [mut partition, mut other] = [1, 1].map(|seed| Partition::new(PARTITION, seed));
-    partition.set_replicated(true);
-    other.set_replicated(true);
+    partition.set_eventually_consistent(true);
+    other.set_eventually_consistent(true);
     for (database, effect, stamp) in changes {
         partition.merge(*database, effect, *stamp, &access);
         if has_damaged(&partition, *database, effect) {
@@ -134,13 +135,13 @@ fn merge(changes: &[Change<'_>]) {
     }
     for (database, entry) in entries(&partition) {
         let state = written(|out| partition.encode_state(database, entry.key(), out));
-        for read in Stamped::new(DatabaseId(0), Stamp::ZERO, &state).of(Half::Merging) {
+        for read in Stamped::new(DatabaseId(0), Stamp::ZERO, &state).of(ConsistencyMode::Eventual) {
             let (database, effect, stamp) = read.unwrap();
             other.merge(database, &effect, stamp, &access);
         }
     }
     // Replicas need not agree here: the fuzzer gives one stamp to several changes, which no node does.
     let merged = contents(&other, 0);
-    other.set_replicated(false);
+    other.set_eventually_consistent(false);
     assert_eq!(contents(&other, 0), merged);
 }

@@ -37,7 +37,7 @@ const SEAL: u8 = 1;
 fn samples() -> impl Iterator<Item = Fixture> {
     Fixture::samples().enumerate().map(|(number, fixture)| {
         if number % 3 == 0 {
-            fixture.node.engine.set_ordered(false);
+            fixture.node.engine.begin_linearizable(false);
         }
         fixture
     })
@@ -140,7 +140,7 @@ fn data(engine: &Engine) -> Contents {
     let mut all = Contents::new();
     engine
         .store()
-        .look_at_all(PARTITION, &mut |half| all.extend(contents(half, NOW_MS)));
+        .look_at_all(PARTITION, &mut |mode| all.extend(contents(mode, NOW_MS)));
     all
 }
 

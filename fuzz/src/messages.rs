@@ -7,8 +7,8 @@ use coterie_protocol::internal::client::{self, ClientCall, ClientTopology};
 use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::envelope::Envelope;
 use coterie_protocol::internal::pubsub::PubSubFrame;
-use coterie_protocol::internal::unit::Unit;
-use coterie_replication::wire::{self, linearizable as ordered};
+use coterie_protocol::internal::transaction::TransactionRequest;
+use coterie_replication::wire::{self, linearizable};
 use coterie_replication::{SyncAnswer, SyncRequest};
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ const EXACT: [Codec; 5] = [
         Err(_) if let Ok(frame) = DeliveryFrame::decode(body) => Some(frame.encode()),
         Err(_) => Some(PubSubFrame::decode(body).ok()?.encode()),
     },
-    |body| Some(Unit::decode(body).ok()?.encode()),
+    |body| Some(TransactionRequest::decode(body).ok()?.encode()),
 ];
 
 /// These ignore some bits, or take several spellings.
@@ -58,16 +58,16 @@ const LENIENT: [Codec; 15] = [
             .map(|(head, words)| wire::execution(&head, words.into_iter()))
     },
     |body| {
-        ordered::read_acknowledgement(body)
+        linearizable::read_acknowledgement(body)
             .ok()
-            .map(|(end, news)| ordered::acknowledgement(end, &news))
+            .map(|(end, news)| linearizable::acknowledgement(end, &news))
     },
     |body| Some(ClientTopology::decode(body).ok()?.encode()),
     |body| StartBody::decode(body).map(|start| written(|out| start.encode(out))),
     |body| Modes::decode(body).map(|modes| written(|out| modes.encode(out))),
-    |body| serialized::<ordered::Ask>(body),
-    |body| serialized::<ordered::Answer>(body),
-    |body| serialized::<ordered::Renewal>(body),
+    |body| serialized::<linearizable::Ask>(body),
+    |body| serialized::<linearizable::Answer>(body),
+    |body| serialized::<linearizable::Renewal>(body),
     |body| serialized::<SyncRequest<'_>>(body),
     |body| serialized::<SyncAnswer>(body),
     |body| serialized::<JoinRequest>(body),
@@ -100,7 +100,7 @@ fn seeds() -> Vec<Vec<u8>> {
         vec![4],
         [&[2], &execution[..]].concat(),
         execution,
-        written(|out| ordered::begin_batch(Default::default(), Default::default(), out)),
+        written(|out| linearizable::begin_batch(Default::default(), Default::default(), out)),
         [
             &[0; 24][..],
             &[1, 0],
@@ -131,7 +131,7 @@ fn serialized<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Option<Vec<
 
 fn records(body: &[u8]) -> Option<Vec<u8>> {
     let records = wire::ReceivedRecords::new(body).ok()?;
-    let mut out = written(|out| wire::begin_records(records.epoch, records.actor, out));
+    let mut out = written(|out| wire::begin_records(records.epoch, records.incarnation, out));
     wire::end_records(records.end, &mut out);
     for record in records {
         wire::put_record(&record.ok()?, &mut out);
@@ -140,9 +140,9 @@ fn records(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn batch(body: &[u8]) -> Option<Vec<u8>> {
-    let batch = ordered::Batch::new(body).ok()?;
-    let mut out = written(|out| ordered::begin_batch(batch.epoch, batch.actor, out));
-    ordered::end_batch(batch.end, batch.about, &mut out);
+    let batch = linearizable::Batch::new(body).ok()?;
+    let mut out = written(|out| linearizable::begin_batch(batch.epoch, batch.incarnation, out));
+    linearizable::end_batch(batch.end, batch.about, &mut out);
     for item in batch {
         item.ok()?.put(&mut out);
     }

@@ -12,7 +12,7 @@ use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
 use coterie_executor::session::Session;
 use coterie_executor::{Flags, execute_one, table};
-use coterie_protocol::{Actor, DatabaseId, OwnedRequest, PartitionId, Partitions, frame};
+use coterie_protocol::{DatabaseId, Incarnation, OwnedRequest, PartitionId, Partitions, frame};
 use coterie_store::Carry;
 use coterie_store::effect::{Effect, Effects};
 use tokio::runtime::{Builder, Runtime};
@@ -91,8 +91,8 @@ impl Fixture {
             for words in requests_in(&script).iter().take_while(|it| !it.is_empty()) {
                 alone.call(words);
             }
-            let merging = alone.merging_copy();
-            [alone, merging]
+            let eventual = alone.merging_copy();
+            [alone, eventual]
         })
     }
 
@@ -101,7 +101,7 @@ impl Fixture {
     fn merging_copy(&self) -> Fixture {
         let copy = Fixture::new();
         let (engine, all) = (&copy.node.engine, (0..16).map(DatabaseId).collect());
-        engine.store().set_actor(Actor(1));
+        engine.store().set_incarnation(Incarnation(1));
         (engine.store().lock(PARTITION)).change_over(all, Carry::AsWritten);
         let (mut moment, mut payload) = (copy.node.moment(&Config::default()), Vec::new());
         let mut changes = 0;

@@ -1,4 +1,4 @@
-//! Identifiers of databases, nodes and clusters, and the numbers of epochs and actors.
+//! Identifiers of databases, nodes and clusters, and the numbers of epochs and incarnations.
 
 use std::fmt;
 use std::str::FromStr;
@@ -130,9 +130,9 @@ impl fmt::Display for Epoch {
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Actor(pub u16);
+pub struct Incarnation(pub u16);
 
-impl fmt::Display for Actor {
+impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

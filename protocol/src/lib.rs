@@ -25,7 +25,7 @@ pub mod watch;
 
 pub use error::ProtocolError;
 pub use frame::Frame;
-pub use ids::{Actor, ClusterId, DatabaseId, Epoch, NodeId};
+pub use ids::{ClusterId, DatabaseId, Epoch, Incarnation, NodeId};
 pub use quorum::Quorum;
 pub use reply::{Mark, ReplyWriter, RespVersion};
 pub use request::{Limits, OwnedRequest, Request, RequestList, RequestPlace, Scanner};

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::Actor;
+use crate::ids::Incarnation;
 
 /// The number of bits of the counter.
 const COUNTER_BITS: u32 = 16;
@@ -76,7 +76,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// Version and actor of a change: unique for every change in a cluster, and ordered by version first.
+/// Version and incarnation of a change: unique for every change in a cluster, and ordered by version first.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -84,25 +84,28 @@ pub struct Stamp {
     /// Time of the change.
     pub version: Version,
     /// Node that made the change: the tie-break between equal versions.
-    pub actor: Actor,
+    pub incarnation: Incarnation,
 }
 
 impl Stamp {
     /// Smallest stamp, older than every change.
     pub const ZERO: Stamp = Stamp {
         version: Version::ZERO,
-        actor: Actor(0),
+        incarnation: Incarnation(0),
     };
 
     /// Returns the stamp of a change.
-    pub const fn new(version: Version, actor: Actor) -> Stamp {
-        Stamp { version, actor }
+    pub const fn new(version: Version, incarnation: Incarnation) -> Stamp {
+        Stamp {
+            version,
+            incarnation,
+        }
     }
 }
 
 impl fmt::Display for Stamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.version, self.actor)
+        write!(f, "{}@{}", self.version, self.incarnation)
     }
 }
 
@@ -141,8 +144,9 @@ impl HybridClock {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use proptest::prelude::*;
+
+    use super::*;
 
     #[test]
     fn fields_come_back() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use coterie_config::Config;
 use coterie_config::descriptors::HTTP_CONNECTIONS_MAX;
-use coterie_config::doors::{self, Door};
+use coterie_config::listen::{self, ListenAddress};
 use coterie_config::tls::{Certificates, HANDSHAKE};
 use coterie_executor::node::Node;
 use hyper::Request;
@@ -86,8 +86,9 @@ pub fn bind(config: &Config) -> Result<Vec<std::net::TcpListener>, HttpError> {
         return Ok(listeners);
     }
     for word in &config.http_bind {
-        let listen = |address| doors::listen(address, config.tcp_backlog);
-        let opened = Door::read(word, port).and_then(|door| door.open(listen));
+        let listen = |address| listen::listen(address, config.tcp_backlog);
+        let opened =
+            ListenAddress::read(word, port).and_then(|listen_address| listen_address.open(listen));
         listeners.extend(opened.map_err(|source| HttpError::Listen {
             address: format!("{}:{port}", word.trim_start_matches('-')),
             source,

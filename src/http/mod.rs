@@ -21,7 +21,7 @@ use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
 use coterie_base::lock::Mutex;
-use coterie_base::supervision::lasting;
+use coterie_base::supervision::supervised;
 use coterie_executor::node::Node;
 use coterie_server::workers::Worker;
 
@@ -88,7 +88,7 @@ impl Http {
             tracing::info!(address = %listener.local_addr()?, "serving HTTP");
         }
         accept_all(&serving, node, listeners, &routes(site.clone()))?;
-        let sample = lasting("sample-load", move || page::sample(site.clone()));
+        let sample = supervised("sample-load", move || page::sample(site.clone()));
         serving.handle().spawn(sample);
         Ok(Some(Http { serving, reading }))
     }
@@ -113,7 +113,7 @@ fn accept_all(
     for listener in listeners {
         let listener = Arc::new(tokio::net::TcpListener::from_std(listener)?);
         let (routes, tls) = (routes.clone(), tls.clone());
-        tokio::spawn(lasting("accept-http", move || {
+        tokio::spawn(supervised("accept-http", move || {
             listener::accept(listener.clone(), routes.clone(), tls.clone())
         }));
     }

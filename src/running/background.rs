@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use coterie_base::allocator::purge_above;
 use coterie_base::clock;
 use coterie_base::databases::Databases;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::working_memory::Consumer;
 use coterie_config::Config;
 use coterie_disk::wal::{Hold, LogOffset};
@@ -42,7 +42,7 @@ pub async fn expire(node: Arc<Node>) {
         let config = node.config.load_full();
         clock::next_tick(Duration::from_secs(1) / config.hz.max(1)).await;
         node.recover_messages();
-        node.engine.age_birth_pins();
+        node.engine.age_creation_pins();
         node.engine.waited_keys().note_expiries(node.now_ms());
         node.forget_expiries().await;
         if !node.active_expire.load(Relaxed) || node.messages.is_backlogged() {
@@ -159,7 +159,7 @@ pub(crate) async fn sample_resources(node: Arc<Node>) {
             reader.sample_usable_memory();
             Resources::read(reader.engine.log())
         };
-        let resources = aside(read).await;
+        let resources = offload(read).await;
         *node.resources.lock() = resources;
         clock::next_tick(Duration::from_secs(1)).await;
     }
@@ -176,7 +176,7 @@ pub async fn renew_certificates(node: Arc<Node>) {
     loop {
         clock::next_tick(RENEWAL_INTERVAL).await;
         let certificates = certificates.clone();
-        aside(move || certificates.refresh()).await;
+        offload(move || certificates.refresh()).await;
     }
 }
 
@@ -276,7 +276,7 @@ pub async fn purge_freed_memory(node: Arc<Node>) {
     loop {
         pool.churned().await;
         let kept_bytes = pool.limit() / 2;
-        if let Err(error) = aside(move || purge_above(kept_bytes)).await {
+        if let Err(error) = offload(move || purge_above(kept_bytes)).await {
             tracing::debug!(%error, "freed memory was not returned to the system");
         }
     }
@@ -341,7 +341,7 @@ pub async fn checkpoint(node: Arc<Node>) {
         last_backup::retain_log(&node);
         if node.engine.has_old_segments() {
             let engine = node.engine.clone();
-            aside(move || engine.trim_history()).await;
+            offload(move || engine.trim_history()).await;
         }
         let last = node.engine.checkpoints().status();
         if last.last_error.is_some() {
@@ -393,9 +393,9 @@ pub async fn retain_log(node: Arc<Node>, replication: Arc<Replication>) {
                     _ if is_away && !keeps_hints() => log.appended(),
                     // It acknowledges changes that its resynchronization has yet to bring.
                     Some((_, held)) if !peer.lacks.is_empty() => *held,
-                    _ => history_start(peer.ordered.acknowledged()),
+                    _ => history_start(peer.linearizable.acknowledged()),
                 };
-                if node.engine.store().is_merging() {
+                if node.engine.store().has_eventual_databases() {
                     let needed = replication.needed_from(peer).await;
                     from = from.min(needed.unwrap_or(peer.acknowledged()));
                 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coterie_base::clock;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_engine::memory::compression::Compressor;
 use coterie_executor::node::Node;
 use coterie_executor::telemetry::key_count::count_cold;
@@ -34,11 +34,11 @@ pub async fn compress_values(node: Arc<Node>) {
 /// Works for a period, at most to the end of a pass. Returns `None` if nothing is compressed or is to be.
 async fn work(node: &Arc<Node>, compressor: Compressor) -> Option<Compressor> {
     let (worker, began) = (node.clone(), Instant::now());
-    let mut compressor = aside(move || set_limits(&worker, compressor)).await?;
+    let mut compressor = offload(move || set_limits(&worker, compressor)).await?;
     let mut has_more = true;
     while has_more && began.elapsed() < PERIOD {
         let (worker, converted) = (node.clone(), compressor.converted);
-        let burst = aside(move || {
+        let burst = offload(move || {
             let (moment, began) = (worker.moment(&worker.config.load()), Instant::now());
             let mut has_more = true;
             while has_more && began.elapsed() < BURST {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use coterie_base::allocator::defragment::{Counts, Cursor, Defragment, Defragmenter, Progress};
 use coterie_base::allocator::{Controls, Statistics, controls};
 use coterie_base::clock;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_config::Config;
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
@@ -112,7 +112,7 @@ async fn make_pass(node: &Arc<Node>) -> io::Result<Pass> {
         let (worker, worked, memory) = (node.clone(), pass.worked, sampled());
         fragmentation = percent(unused(&memory), &memory).max(fragmentation);
         let counts;
-        (counts, pass) = aside(move || (pass.burst(&worker), pass)).await;
+        (counts, pass) = offload(move || (pass.burst(&worker), pass)).await;
         let share = cpu_percent(&node.config.load(), fragmentation);
         report(node, share, counts?);
         tokio::time::sleep((pass.worked - worked) * (100 - share) / share).await;

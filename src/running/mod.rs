@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::{Clock, Steady};
-use coterie_base::supervision::lasting;
+use coterie_base::supervision::supervised;
 use coterie_commands::config::unsaved::Unsaved;
 use coterie_commands::import::{FirstStart, NotStarted};
 use coterie_config::acl::DEFAULT_USER;
@@ -290,7 +290,7 @@ impl Running {
         F: Future<Output = ()> + Send + 'static,
     {
         let node = self.node.clone();
-        let work = lasting(name, move || work(node.clone()));
+        let work = supervised(name, move || work(node.clone()));
         self.background.spawn(work);
     }
 

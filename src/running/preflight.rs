@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use coterie_cluster::topology;
 use coterie_commands::config::unsaved::Unsaved;
 use coterie_commands::import::FirstStart;
-use coterie_config::doors::{self, Door};
+use coterie_config::listen::{self, ListenAddress};
 use coterie_config::logging::{self, LoggingError};
 use coterie_config::{Config, ConfigError, service};
 use coterie_engine::tiering::TierRefusal;
@@ -122,7 +122,7 @@ fn check_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Checks the log and the listeners. The addresses in `held` are those of the running node.
-fn check_outputs(config: &Config, held: &[Door]) -> Result<(), Obstacle> {
+fn check_outputs(config: &Config, held: &[ListenAddress]) -> Result<(), Obstacle> {
     logging::filter(config)?;
     match config.logfile.clone().filter(|it| !it.exists()) {
         Some(path) => {
@@ -199,7 +199,7 @@ fn check_cluster(node: &Node, now: &Config, next: &Config) -> Result<(), Obstacl
 }
 
 /// Returns the TCP addresses without which the node does not start.
-fn addresses(config: &Config) -> Result<Vec<Door>, Obstacle> {
+fn addresses(config: &Config) -> Result<Vec<ListenAddress>, Obstacle> {
     let ports = [
         (&config.bind, config.port),
         (&config.bind, config.tls_port),
@@ -210,14 +210,17 @@ fn addresses(config: &Config) -> Result<Vec<Door>, Obstacle> {
     let mut all = Vec::new();
     for (bind, port) in ports.into_iter().filter(|(_, port)| *port != 0) {
         for word in bind {
-            let door = Door::read(word, port);
-            all.push(door.map_err(|error| Obstacle::Listen(format!("{word}:{port}"), error))?);
+            let listen_address = ListenAddress::read(word, port);
+            all.push(
+                listen_address
+                    .map_err(|error| Obstacle::Listen(format!("{word}:{port}"), error))?,
+            );
         }
     }
     if cluster::needs_port(config) {
         let port = internal_port(config, config.client_port()).ok_or(ClusterError::Port)?;
         let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
-        all.extend(cluster::internal_doors(
+        all.extend(cluster::internal_addresses(
             cluster::internal_bind(config),
             port,
             has_secret,
@@ -226,21 +229,24 @@ fn addresses(config: &Config) -> Result<Vec<Door>, Obstacle> {
     Ok(all)
 }
 
-fn check_ports(wanted: &[Door], held: &[Door]) -> Result<(), Obstacle> {
-    let overlap = |one: &Door, other: &Door| {
+fn check_ports(wanted: &[ListenAddress], held: &[ListenAddress]) -> Result<(), Obstacle> {
+    let overlap = |one: &ListenAddress, other: &ListenAddress| {
         let ips = [one.address.ip(), other.address.ip()];
         one.address.port() == other.address.port()
             && ips[0].is_ipv4() == ips[1].is_ipv4()
             && (ips[0] == ips[1] || ips.iter().any(|ip| ip.is_unspecified()))
     };
-    for (index, door) in wanted.iter().enumerate() {
-        let opened = door.open(|mut address| {
+    for (index, listen_address) in wanted.iter().enumerate() {
+        let opened = listen_address.open(|mut address| {
             // The port will be free by then, but the machine must have the address.
-            if held.iter().any(|other| overlap(door, other)) {
+            if held.iter().any(|other| overlap(listen_address, other)) {
                 address.set_port(0);
             }
-            doors::listen(address, 1)?;
-            match wanted[..index].iter().any(|other| overlap(door, other)) {
+            listen::listen(address, 1)?;
+            match wanted[..index]
+                .iter()
+                .any(|other| overlap(listen_address, other))
+            {
                 true => Err(io::Error::new(
                     ErrorKind::AddrInUse,
                     "the address is configured twice",
@@ -248,7 +254,7 @@ fn check_ports(wanted: &[Door], held: &[Door]) -> Result<(), Obstacle> {
                 false => Ok(()),
             }
         });
-        opened.map_err(|error| Obstacle::Listen(door.address.to_string(), error))?;
+        opened.map_err(|error| Obstacle::Listen(listen_address.address.to_string(), error))?;
     }
     Ok(())
 }

@@ -130,7 +130,7 @@ impl Consensus {
                 .drain(..)
                 .for_each(|report| _ = self.mover.report(node, report));
             if let Some(from) = mailbox.spent.take() {
-                self.agree(&Change::RenewActor { node, from });
+                self.agree(&Change::RenewIncarnation { node, from });
             }
         }
         let live = |node| reached.iter().any(|(id, _)| *id == node);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::{BoxFuture, Fetch, Participant, Report, Reporter, Topology};
-use coterie_protocol::{Actor, Epoch};
+use coterie_protocol::{Epoch, Incarnation};
 use coterie_replication::Replication;
 use tokio::sync::{mpsc, watch};
 
@@ -15,8 +15,8 @@ pub struct Mailbox {
     /// The epoch that the node is told when it reports.
     pub agreed: Option<Epoch>,
     pub reports: Vec<Report>,
-    /// The actor whose log has lost its end.
-    pub spent: Option<Actor>,
+    /// The incarnation whose log has lost its end.
+    pub spent: Option<Incarnation>,
 }
 
 struct ToMailbox(Arc<Mutex<Mailbox>>);
@@ -50,11 +50,11 @@ impl Delegate {
         let plane = Arc::new(Plane(replication.clone()));
         let reporter = Arc::new(ToMailbox(mailbox.clone()));
         let participant = Participant::new(own, plane, reporter, topology.clone());
-        let ((topologies, published), (orders, mut ordered)) =
+        let ((topologies, published), (orders, mut linearizable)) =
             (watch::channel(topology), mpsc::channel(4));
         tokio::spawn(async move {
             let leaders = futures_util::stream::pending();
-            participant.run(published, leaders, &mut ordered).await;
+            participant.run(published, leaders, &mut linearizable).await;
         });
         tokio::spawn(report_lost_log(replication.clone(), mailbox.clone()));
         Delegate {
@@ -68,6 +68,6 @@ impl Delegate {
 async fn report_lost_log(replication: Arc<Replication>, mailbox: Arc<Mutex<Mailbox>>) {
     loop {
         replication.log_lost.notified().await;
-        mailbox.lock().spent = replication.actor();
+        mailbox.lock().spent = replication.incarnation();
     }
 }

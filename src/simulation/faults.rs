@@ -81,7 +81,7 @@ impl Faults {
 
     /// A replica has promised a term. The next fault may come at once, since the moments after that are the delicate
     /// ones.
-    pub fn note_promise(&mut self, now: Ms) {
+    pub fn note_vote(&mut self, now: Ms) {
         if one_in(6) {
             self.next = self.next.min(now + random_range(0..15));
         }

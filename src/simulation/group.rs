@@ -1,8 +1,8 @@
 //! Checks after each step that the leader of a group relies only on complete replicas. Clients would notice a breach only
 //! after several more faults.
 
+use coterie_consensus::{Position, ReplicaState, State};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::PartitionId;
 use coterie_replication::{Quorum, Replication};
 
@@ -22,14 +22,14 @@ impl Group {
     /// Looks at a machine that has run.
     pub fn check(&mut self, machine: usize, replication: &Replication) -> Result<(), String> {
         let engine = &replication.engine;
-        let copies = Vec::from_iter(engine.store().ids().map(|id| engine.copy_of(id)));
+        let copies = Vec::from_iter(engine.store().ids().map(|id| engine.replica_of(id)));
         let latest = copies
             .iter()
-            .map(PartitionCopy::position)
+            .map(ReplicaState::position)
             .max()
             .unwrap_or_default();
-        let is_behind = |it: &PartitionCopy| {
-            it.position().term < latest.term || matches!(it.state(), State::Filling(_))
+        let is_behind = |it: &ReplicaState| {
+            it.position().term < latest.term || matches!(it.state(), State::SnapshotTransfer(_))
         };
         let (replica, is_partial) = (
             &mut self.0[machine],
@@ -43,7 +43,7 @@ impl Group {
             latest
         };
         replica.reached = replica.reached.max(reached);
-        if !latest.term.is_grouped() || !copies.iter().all(PartitionCopy::leads) {
+        if !latest.term.is_grouped() || !copies.iter().all(ReplicaState::leads) {
             return Ok(());
         }
         if was_partial {

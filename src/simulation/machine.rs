@@ -266,8 +266,9 @@ impl Machine {
             return false;
         };
         let engine = &process.node.engine;
-        let is_short = |id| process.replication.holds(id) && engine.copy_of(id).is_short();
-        !engine.store().ids().any(is_short)
+        let may_have_lost_log =
+            |id| process.replication.holds(id) && engine.replica_of(id).may_have_lost_log();
+        !engine.store().ids().any(may_have_lost_log)
     }
 
     pub fn kill(&mut self) {

@@ -2,15 +2,15 @@
 //! more faults.
 
 use coterie_cluster::topology::{Placement, Topology};
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Position, Term};
 use coterie_protocol::{NodeId, PartitionId};
 use coterie_replication::{Quorum, Replication};
 
 struct Replica {
     node: NodeId,
     /// The term that it had promised when it last ran.
-    promised: Term,
+    voted_term: Term,
     /// The furthest that its copy has ever been.
     reached: Position,
 }
@@ -27,7 +27,7 @@ impl Replicas {
     pub fn new(id: PartitionId, topology: &Topology) -> Replicas {
         let replica = |&node| Replica {
             node,
-            promised: Term::ZERO,
+            voted_term: Term::ZERO,
             reached: Position::ZERO,
         };
         Replicas {
@@ -41,9 +41,9 @@ impl Replicas {
     pub fn check(&mut self, machine: usize, replication: &Replication) -> Result<bool, String> {
         let (replica, routes) = (&mut self.all[machine], replication.routes());
         let placement = routes.topology.placement(self.id);
-        let (id, copy) = (self.id, replication.engine.copy_of(self.id));
-        let (term, position) = (copy.promised(), copy.position());
-        let is_news = std::mem::replace(&mut replica.promised, term) != term;
+        let (id, copy) = (self.id, replication.engine.replica_of(self.id));
+        let (term, position) = (copy.voted_term(), copy.position());
+        let is_news = std::mem::replace(&mut replica.voted_term, term) != term;
         if is_news {
             tracing::debug!(node = machine + 1, partition = %id, "{copy:?}");
         }
@@ -57,13 +57,13 @@ impl Replicas {
         if copy.leads() && term > self.begun.0 {
             self.begun = (term, placement.clone());
         }
-        if !self.most(&self.begun.1, |it| it.promised >= self.begun.0) {
+        if !self.most(&self.begun.1, |it| it.voted_term >= self.begun.0) {
             return Err(format!(
                 "forgotten: the promise of term {} in partition {id} (R2)",
                 self.begun.0
             ));
         }
-        if replication.ordered.leaders.is_ready(id) && !copy.leads() {
+        if replication.linearizable.leaders.is_ready(id) && !copy.leads() {
             return Err(format!(
                 "deposed: a node answers for partition {id}, whose copy leads no more (R6)"
             ));

@@ -61,7 +61,7 @@ impl Process {
         let (engine, topology) = (node.engine.clone(), view.topology.clone());
         let transport = transport(&node, view, plug);
         if is_back {
-            engine.resume_ordered();
+            engine.resume_linearizable();
         }
         let replication = Replication::new(
             view.own,

@@ -29,7 +29,7 @@ use std::thread;
 
 use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::test_hooks::FastPath;
-use coterie_base::test_hooks::simulated::{self, Flaw};
+use coterie_base::test_hooks::simulated::{self, InjectedBug};
 use coterie_base::test_hooks::unit_tests::quick_or_full;
 
 use super::faults::Fault;
@@ -70,11 +70,11 @@ thread_local!(static PANIC: RefCell<Option<String>> = const { RefCell::new(None)
 type Verdict = Result<Vec<Call>, String>;
 
 /// A kind of run.
-type Run = fn(u64, Option<Flaw>) -> Verdict;
+type Run = fn(u64, Option<InjectedBug>) -> Verdict;
 
 /// Runs the cluster and the faults that follow from a seed.
-fn run(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || match seed % SINGLE_FAULT_EVERY {
+fn run(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || match seed % SINGLE_FAULT_EVERY {
         0 => {
             let (fault, limit) = one_of(&WAITS);
             three_nodes(SHORTEST_TIMEOUT).run_one(fault, limit)
@@ -86,21 +86,21 @@ fn run(seed: u64, flaw: Option<Flaw>) -> Verdict {
 }
 
 /// Runs the cluster, the layout, the faults and the transactions that follow from a seed.
-fn run_transactions(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn run_transactions(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let layouts = Layouts::choose();
         World::with_layouts(layouts, SHORTEST_TIMEOUT).run_transactions(layouts)
     })
 }
 
-fn repeated_move(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn repeated_move(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         World::of(4, 2, one_of(&[1, 4, 8]), SHORTEST_TIMEOUT).run_repeated_move()
     })
 }
 
-fn broken_pipeline(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn broken_pipeline(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         three_nodes(SHORTEST_TIMEOUT).run_broken_pipeline()
     })
 }
@@ -112,7 +112,7 @@ fn three_nodes(failure_timeout: Ms) -> World {
 /// Runs a scenario with a seed. A panic counts also where a runtime or `lasting` catches it.
 fn simulate(
     seed: u64,
-    flaw: Option<Flaw>,
+    bug: Option<InjectedBug>,
     scenario: impl FnOnce() -> Verdict + Send + UnwindSafe + 'static,
 ) -> Verdict {
     static HOOK: Once = Once::new();
@@ -125,7 +125,7 @@ fn simulate(
     });
     // A thread of its own leaves nothing behind for the next seed, or for another test.
     let running = thread::spawn(move || {
-        simulated::begin(seed, flaw);
+        simulated::begin(seed, bug);
         if seed % OLD_FORMAT_EVERY == OLD_FORMAT_EVERY - 1 {
             CLUSTER_VERSION.set(ClusterVersion::OLDEST_WRITTEN);
             simulated::close(FastPath::ParallelCommit);
@@ -168,9 +168,9 @@ fn every_history_has_one_order() {
     sweep(run, seeds(quick_or_full(SINGLE_FAULT_EVERY, SEEDS)));
 }
 
-/// With this seed, a candidate gets a new actor between its request for votes and their arrival.
+/// With this seed, a candidate gets a new incarnation between its request for votes and their arrival.
 #[test]
-fn a_term_of_a_former_actor_does_not_begin() {
+fn a_term_of_a_former_incarnation_does_not_begin() {
     sweep(run, 471_100_089..471_100_090);
 }
 
@@ -213,7 +213,7 @@ fn a_seed_gives_the_same_history_twice() {
         let history = run(seed, None);
         assert!(
             history == run(seed, None),
-            "seed {seed}: some time or chance does not come from `seams`"
+            "seed {seed}: some time or chance does not come from `test_hooks`"
         );
         calls.extend(history.unwrap_or_default());
     }
@@ -307,27 +307,27 @@ fn a_large_value_excuses_a_pause() {
 
 /// Checks that a seed has one of these verdicts with the injected bug, and none without it. A change of the code changes
 /// what a seed does, so another one is searched if the `known` one no longer shows the bug.
-fn is_found(flaw: Flaw, known: u64, verdicts: &[&str]) {
-    is_found_by(run, flaw, known, verdicts);
+fn is_found(bug: InjectedBug, known: u64, verdicts: &[&str]) {
+    is_found_by(run, bug, known, verdicts);
 }
 
 /// The same with a scenario of its own, for a bug that random faults rarely show.
-fn is_found_by(run: Run, flaw: Flaw, known: u64, verdicts: &[&str]) {
+fn is_found_by(run: Run, bug: InjectedBug, known: u64, verdicts: &[&str]) {
     let is_it = |wrong: &String| verdicts.iter().any(|verdict| wrong.starts_with(verdict));
     let verdict = |seed| {
-        run(seed, Some(flaw))
+        run(seed, Some(bug))
             .err()
             .filter(|wrong| is_it(wrong) && run(seed, None).is_ok())
     };
     if verdict(known).is_none() {
         let (seed, wrong) = (0..number_in("SIMULATION_SEEDS").unwrap_or(SEARCHED_SEEDS))
             .find_map(|seed| Some((seed, verdict(seed)?)))
-            .unwrap_or_else(|| panic!("no seed shows {flaw:?}"));
+            .unwrap_or_else(|| panic!("no seed shows {bug:?}"));
         // Unlike `eprintln!`, this is shown although the test passes.
         let mut stderr = std::io::stderr();
         writeln!(
             stderr,
-            "{}: to save this search, give {flaw:?} the seed {seed} ({wrong:.40})",
+            "{}: to save this search, give {bug:?} the seed {seed} ({wrong:.40})",
             file!()
         )
         .unwrap();
@@ -339,7 +339,7 @@ fn is_found_by(run: Run, flaw: Flaw, known: u64, verdicts: &[&str]) {
 fn transactions_reveal_injected_bugs() {
     is_found_by(
         run_transactions,
-        Flaw::ForgetsOperation,
+        InjectedBug::ForgetsOperation,
         3,
         &["surplus: ledger"],
     );
@@ -347,51 +347,51 @@ fn transactions_reveal_injected_bugs() {
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_unsynced_promise() {
-    is_found(Flaw::UnsyncedPromise, 10, &["forgotten"]);
+fn injected_unsynced_vote() {
+    is_found(InjectedBug::UnsyncedVote, 10, &["forgotten"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_worse_copy_leads() {
-    is_found(Flaw::WorseCopyLeads, 5, &["lost"]);
+fn injected_worse_copy_leads() {
+    is_found(InjectedBug::WorseCopyLeads, 5, &["lost"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_start_without_changes() {
-    is_found(Flaw::StartWithoutChanges, 1, &["lost", "unequal"]);
+fn injected_start_without_changes() {
+    is_found(InjectedBug::StartWithoutChanges, 1, &["lost", "unequal"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_counts_copy_apart() {
-    is_found(Flaw::CountsCopyApart, 1, &["miscounted"]);
+fn injected_counts_copy_apart() {
+    is_found(InjectedBug::CountsCopyApart, 1, &["miscounted"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_ignores_higher_term() {
-    is_found(Flaw::IgnoresHigherTerm, 18, &["lost", "miscounted"]);
+fn injected_ignores_higher_term() {
+    is_found(InjectedBug::IgnoresHigherTerm, 18, &["lost", "miscounted"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_filled_without_pieces() {
-    is_found(Flaw::FilledWithoutPieces, 1, &["lost", "unequal"]);
+fn injected_snapshot_without_chunks() {
+    is_found(InjectedBug::SnapshotWithoutChunks, 1, &["lost", "unequal"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_reads_without_lease() {
-    is_found(Flaw::ReadsWithoutLease, 6, &["stale"]);
+fn injected_reads_without_lease() {
+    is_found(InjectedBug::ReadsWithoutLease, 6, &["stale"]);
 }
 
 #[test]
-fn planted_promises_during_lease() {
+fn injected_votes_during_lease() {
     is_found_by(
         stretch::shortened_lease,
-        Flaw::PromisesDuringLease,
+        InjectedBug::VotesDuringLease,
         0,
         &["stale"],
     );
@@ -399,21 +399,21 @@ fn planted_promises_during_lease() {
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_forgets_operation() {
-    is_found(Flaw::ForgetsOperation, 1, &["surplus"]);
+fn injected_forgets_operation() {
+    is_found(InjectedBug::ForgetsOperation, 1, &["surplus"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_hides_lost_tail() {
-    is_found(Flaw::HidesLostTail, 30, &["lost"]);
+fn injected_hides_lost_tail() {
+    is_found(InjectedBug::HidesLostTail, 30, &["lost"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_takes_crash_for_old_version() {
+fn injected_takes_crash_for_old_version() {
     is_found(
-        Flaw::TakesCrashForOldVersion,
+        InjectedBug::TakesCrashForOldVersion,
         11,
         &["lost", "unequal", "stuck"],
     );
@@ -421,45 +421,58 @@ fn planted_takes_crash_for_old_version() {
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_follower_writes() {
-    is_found(Flaw::FollowerWrites, 0, &["unequal", "stuck", "lost"]);
+fn injected_follower_writes() {
+    is_found(
+        InjectedBug::FollowerWrites,
+        0,
+        &["unequal", "stuck", "lost"],
+    );
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_new_set_decides_alone() {
-    is_found(Flaw::NewSetDecidesAlone, 9, &["forgotten", "miscounted"]);
+fn injected_new_set_decides_alone() {
+    is_found(
+        InjectedBug::NewSetDecidesAlone,
+        9,
+        &["forgotten", "miscounted"],
+    );
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_keeps_leading() {
-    is_found(Flaw::KeepsLeading, 0, &["misplaced"]);
+fn injected_keeps_leading() {
+    is_found(InjectedBug::KeepsLeading, 0, &["misplaced"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
-fn planted_follower_expires() {
-    is_found(Flaw::FollowerExpires, 6, &["unequal"]);
+fn injected_follower_expires() {
+    is_found(InjectedBug::FollowerExpires, 6, &["unequal"]);
 }
 
 #[test]
-fn planted_no_relay() {
-    let single_fault: Run = |seed, flaw| run(seed * SINGLE_FAULT_EVERY, flaw);
-    is_found_by(single_fault, Flaw::NoRelay, 21, &["disturbed"]);
+fn injected_no_relay() {
+    let single_fault: Run = |seed, bug| run(seed * SINGLE_FAULT_EVERY, bug);
+    is_found_by(single_fault, InjectedBug::NoRelay, 21, &["disturbed"]);
 }
 
 #[test]
-fn planted_takes_earlier_move() {
+fn injected_takes_earlier_move() {
     is_found_by(
         repeated_move,
-        Flaw::TakesEarlierMove,
+        InjectedBug::TakesEarlierMove,
         1,
         &["unequal", "lost"],
     );
 }
 
 #[test]
-fn planted_ignores_predecessor() {
-    is_found_by(broken_pipeline, Flaw::IgnoresPredecessor, 0, &["reordered"]);
+fn injected_ignores_predecessor() {
+    is_found_by(
+        broken_pipeline,
+        InjectedBug::IgnoresPredecessor,
+        0,
+        &["reordered"],
+    );
 }

@@ -29,8 +29,8 @@ use std::sync::Arc;
 use coterie_base::lock::Mutex;
 use coterie_base::test_hooks::random_range;
 use coterie_config::{Config, Durability};
+use coterie_consensus::{ReplicaState, Term};
 use coterie_executor::cluster::made_up;
-use coterie_order::{PartitionCopy, Term};
 use coterie_protocol::{NodeId, PartitionId};
 
 use super::clients::{CHANGED, History, KEYS, Visitor};
@@ -145,7 +145,10 @@ impl World {
         self.inform_all_but(victim, self.faults.over_at);
         (1..LENGTH).try_for_each(|_| self.work(8))?;
         let stale = self.machines[victim].process.as_ref().expect("it runs");
-        if self.ids().any(|id| stale.node.engine.copy_of(id).leads()) {
+        if self
+            .ids()
+            .any(|id| stale.node.engine.replica_of(id).leads())
+        {
             return Err("misplaced: a node with a stale topology leads".to_owned());
         }
         self.await_first_replicas()?;
@@ -293,7 +296,7 @@ impl World {
     /// Returns the term of each copy of each partition.
     fn terms(&self) -> Vec<Term> {
         let copies = self.ids().flat_map(|id| self.copies(id));
-        copies.map(|copy| copy.promised()).collect()
+        copies.map(|copy| copy.voted_term()).collect()
     }
 
     /// Lets a millisecond pass. Clients come about every `pause` of them.
@@ -359,7 +362,7 @@ impl World {
                 let is_checked = self.consensus.topology.members.len() <= CHECKED_NODES_MAX;
                 for replicas in self.partitions.iter_mut().filter(|_| is_checked) {
                     if replicas.check(number, &process.replication)? {
-                        self.faults.note_promise(self.now);
+                        self.faults.note_vote(self.now);
                     }
                 }
             }
@@ -399,7 +402,7 @@ impl World {
         loop {
             let takes_writes = self.write_everywhere()?;
             (0..40).try_for_each(|_| self.step())?;
-            if takes_writes && self.is_in_step() && self.counts_all_peers() {
+            if takes_writes && self.is_in_sync() && self.counts_all_peers() {
                 return Ok(());
             }
             if self.is_overdue() {
@@ -409,7 +412,7 @@ impl World {
                     "a move does not end"
                 } else if !takes_writes {
                     "a node takes no writes"
-                } else if !self.is_in_step() {
+                } else if !self.is_in_sync() {
                     "a copy is not in step"
                 } else {
                     "a node takes a peer for incomplete"
@@ -454,9 +457,9 @@ impl World {
         any.node.engine.store().partition_of(key.as_bytes())
     }
 
-    fn copies(&self, id: PartitionId) -> Vec<PartitionCopy> {
+    fn copies(&self, id: PartitionId) -> Vec<ReplicaState> {
         self.holders(id)
-            .map(|it| it.node.engine.copy_of(id))
+            .map(|it| it.node.engine.replica_of(id))
             .collect()
     }
 
@@ -477,25 +480,27 @@ impl World {
     fn leading_machine(&self, id: PartitionId) -> usize {
         let leader = self
             .holders(id)
-            .find(|it| it.node.engine.copy_of(id).leads());
+            .find(|it| it.node.engine.replica_of(id).leads());
         let process = leader.or(self.holders(id).next()).expect("a replica runs");
         machine_of(process.replication.peers.own().id)
     }
 
     /// Returns whether all partitions have a leader, and all their copies.
-    fn is_in_step(&self) -> bool {
-        let is_in_step = |id| {
+    fn is_in_sync(&self) -> bool {
+        let is_in_sync = |id| {
             let copies = self.copies(id);
             copies.iter().all(|copy| {
-                copy.is_in_step() && !copy.is_short() && copy.position() == copies[0].position()
+                copy.is_in_sync()
+                    && !copy.may_have_lost_log()
+                    && copy.position() == copies[0].position()
             })
         };
         self.machines.iter().all(|it| it.process.is_some())
             && self.consensus.is_settled(&self.machines)
             && self
                 .ids()
-                .all(|id| self.copies(id).iter().any(PartitionCopy::leads))
-            && self.ids().all(is_in_step)
+                .all(|id| self.copies(id).iter().any(ReplicaState::leads))
+            && self.ids().all(is_in_sync)
     }
 
     /// Returns whether no node thinks that another lacks a partition. `WAIT` does not count such a peer.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use coterie_base::test_hooks::unit_tests::quick_or_full;
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Version};
 use coterie_store::effect::Effect;
 use coterie_store::{AccessClock, Entry, Kind, Partition, Score, element_effect, insert_changes};
 use proptest::prelude::*;
@@ -31,7 +31,7 @@ impl Key {
     fn apply_and_undo(&mut self, effect: &Effect<'_>) {
         let before = self
             .0
-            .set_aside(DATABASE, effect, self.0.version().successor());
+            .save_undo_image(DATABASE, effect, self.0.version().successor());
         self.apply(effect);
         self.0.undo(DATABASE, KEY, before);
     }
@@ -176,8 +176,12 @@ fn filled(kind: Kind, count: usize, prefix: &str, at: Option<u64>) -> Key {
             Kind::Set => key.apply(&element_effect(kind, KEY, (item, b"", None))),
             Kind::SortedSet => key.apply(&element_effect(kind, KEY, (item, &score, None))),
             _ => {
-                let push =
-                    insert_changes(key.entry().and_then(Entry::list), index, &[item], Actor(0));
+                let push = insert_changes(
+                    key.entry().and_then(Entry::list),
+                    index,
+                    &[item],
+                    Incarnation(0),
+                );
                 key.apply(&push[0].to_effect(KEY));
             }
         }
@@ -244,7 +248,7 @@ proptest! {
             let last = model.len() - usize::from(value.is_none());
             let index = match place { ..10 => 0, 10..20 => last, _ => last / 2 };
             if let Some(value) = value {
-                for change in insert_changes(key.entry().and_then(Entry::list), index, &[&value], Actor(0)) {
+                for change in insert_changes(key.entry().and_then(Entry::list), index, &[&value], Incarnation(0)) {
                     key.apply_and_undo(&change.to_effect(KEY));
                     key.apply(&change.to_effect(KEY));
                 }
@@ -291,7 +295,8 @@ fn pushes_of_several_values_fill_blocks_at_either_end() {
         let mut key = Key::new();
         for round in 0..100 {
             let list = key.entry().and_then(Entry::list);
-            for change in insert_changes(list, round * step, &[&[b'v'; 70][..]; 50], Actor(0)) {
+            for change in insert_changes(list, round * step, &[&[b'v'; 70][..]; 50], Incarnation(0))
+            {
                 key.apply(&change.to_effect(KEY));
             }
         }
@@ -341,7 +346,7 @@ fn a_rollback_saves_only_the_changed_elements_of_a_longer_packed_collection() {
             last,
         });
         for effect in effects.iter().chain(&trim) {
-            let aside = (key.0).set_aside(DATABASE, effect, key.0.version().successor());
+            let aside = (key.0).save_undo_image(DATABASE, effect, key.0.version().successor());
             assert!(!aside.is_whole());
             key.apply(effect);
             key.0.undo(DATABASE, KEY, aside);
@@ -379,7 +384,7 @@ fn changes_of_a_list_are_undone_across_its_unpacking() {
         for effect in &effects {
             saved.push(
                 key.0
-                    .set_aside(DATABASE, effect, key.0.version().successor()),
+                    .save_undo_image(DATABASE, effect, key.0.version().successor()),
             );
             key.apply(effect);
         }

@@ -1,4 +1,4 @@
-//! Clocks, locks, supervised tasks, the allocator, the calls that differ between operating systems, and the seams at
+//! Clocks, locks, supervised tasks, the allocator, the calls that differ between operating systems, and the hooks at
 //! which tests replace sockets, time and chance.
 //!
 //! It must not know of the data directory, keys or other nodes.

@@ -14,8 +14,8 @@ use crate::test_hooks::has_threads;
 type Output = Box<dyn Any + Send>;
 
 /// Does work on another thread, or in a simulation on this one. A panic comes back to the caller.
-pub async fn aside<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> R {
-    match try_aside(work).await {
+pub async fn offload<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> R {
+    match try_offload(work).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is being shut down, and drops this task next.
@@ -23,8 +23,8 @@ pub async fn aside<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static)
     }
 }
 
-/// As [`aside`], for a caller that reports a panic as an error. The work begins at once, without being awaited.
-pub fn try_aside<R: Send + 'static>(
+/// As [`offload`], for a caller that reports a panic as an error. The work begins at once, without being awaited.
+pub fn try_offload<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> impl Future<Output = Result<R, JoinError>> + Send + Unpin + 'static {
     if !has_threads() {
@@ -59,12 +59,12 @@ mod tests {
     #[tokio::test]
     async fn a_result_or_a_panic_comes_back_from_another_thread() {
         assert_ne!(
-            aside(|| thread::current().id()).await,
+            offload(|| thread::current().id()).await,
             thread::current().id()
         );
         let fail = || panic!("a panic that this test wants");
-        assert!(try_aside::<()>(fail).await.unwrap_err().is_panic());
-        let caught = AssertUnwindSafe(aside::<()>(fail)).catch_unwind().await;
+        assert!(try_offload::<()>(fail).await.unwrap_err().is_panic());
+        let caught = AssertUnwindSafe(offload::<()>(fail)).catch_unwind().await;
         assert!(caught.unwrap_err().is::<&str>());
     }
 }

@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Runs a task and restarts it whenever it panics, until it returns normally.
 ///
 /// The futures are boxed, because each type would get its own copy of this and of Tokio's task code.
-pub fn lasting<'a, F: Future<Output = ()> + Send + 'a>(
+pub fn supervised<'a, F: Future<Output = ()> + Send + 'a>(
     name: &'static str,
     mut begin: impl FnMut() -> F + Send + 'a,
 ) -> BoxFuture<'a, ()> {
@@ -70,7 +70,7 @@ mod tests {
     #[tokio::test]
     async fn a_task_that_panics_begins_again_and_one_that_returns_does_not() {
         let mut begun = 0;
-        let counted = lasting("a test", || {
+        let counted = supervised("a test", || {
             begun += 1;
             let turn = begun;
             async move {

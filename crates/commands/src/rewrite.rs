@@ -25,7 +25,9 @@ pub(crate) fn rewrite(
         !it.is_cold() && it.value_type() == Kind::String && it.expire_at() == expire_at
     });
     // A distributed transaction may have only an outline of the old value.
-    let old = old.filter(|_| !call.transaction.is_replicated() && !call.transaction.is_tentative());
+    let old = old.filter(|_| {
+        !call.transaction.is_eventually_consistent() && !call.transaction.is_tentative()
+    });
     let overhead = key.len() + SPLICE_BYTES;
     let ranges = old
         .and_then(|it| differences(it.value(), value, overhead))

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::node::Node;
 use coterie_executor::{CommandError, CommandResult, working_memory};
 use coterie_protocol::text::parse_i64;
@@ -186,13 +186,13 @@ impl Choice {
 /// Replies with random elements.
 pub(crate) fn answer<'h>(
     reply: &mut ReplyWriter<'_>,
-    (node, haste): (&Node, &Haste),
+    (node, offload_policy): (&Node, &OffloadPolicy),
     elements: Option<impl Sampled<'h>>,
     choice: Option<Choice>,
     write_value: fn(&mut ReplyWriter<'_>, &[u8]),
 ) -> CommandResult {
     if let Some(elements) = elements {
-        haste.allow_part(
+        offload_policy.allow_part(
             elements,
             choice.map_or(1, |it| it.drawn_from(elements.len())),
         )?;

@@ -99,7 +99,7 @@ pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
 /// Returns whether a key is a list whose encoding depends on its elements, which must then be loaded.
 pub(crate) fn may_fit_listpack(entry: &Entry) -> bool {
     // The largest listpack has 64 KiB.
-    entry.kind() == Kind::List && entry.cold_shelf_bytes() <= 1 << 20
+    entry.kind() == Kind::List && entry.cold_page_bytes() <= 1 << 20
 }
 
 /// Returns whether a list fits into one listpack now.

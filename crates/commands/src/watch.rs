@@ -1,6 +1,6 @@
 //! `COTERIE.WATCH`: returns the committed changes after a cursor.
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_executor::clients::blocked::End;
 use coterie_executor::reply::{self, limit};
 use coterie_executor::spec::{
@@ -67,7 +67,7 @@ fn watch(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     Ok(Box::pin(async move {
         match poll(&node, &origin.client, selection, &cursor, timeout).await {
             Ok(page) if page.size() <= INLINE_BYTES => encode(page),
-            Ok(page) => aside(move || encode(page)).await,
+            Ok(page) => offload(move || encode(page)).await,
             Err(error) => reply::error(resp, &error.to_line()),
         }
     }))

@@ -87,8 +87,8 @@ pub fn store<'e>(
         apply(call, &effects)?;
     } else {
         drop(memory);
-        let deletion =
-            (is_there || call.transaction.is_replicated()).then_some(Effect::Delete { key });
+        let deletion = (is_there || call.transaction.is_eventually_consistent())
+            .then_some(Effect::Delete { key });
         write(call, key, deletion.into_iter().chain(elements.map(set)))?;
     }
     Ok(is_there)
@@ -102,7 +102,7 @@ fn editable<'c>(
 ) -> Option<&'c Entry> {
     let transaction = &*call.transaction;
     // Other replicas may have further members, and a step has only the outline of another partition's key.
-    if transaction.is_replicated() || !transaction.covers(key) {
+    if transaction.is_eventually_consistent() || !transaction.covers(key) {
         return None;
     }
     let config = call.node.config.load();

@@ -23,7 +23,6 @@
 pub mod acl;
 mod address;
 pub mod descriptors;
-pub mod doors;
 mod environment;
 mod error;
 mod example;
@@ -32,6 +31,7 @@ mod flags;
 mod inert;
 mod keywords;
 mod kind;
+pub mod listen;
 mod loading;
 mod log_targets;
 pub mod logging;
@@ -391,7 +391,7 @@ impl Config {
         &self.origin.input
     }
 
-    /// Returns the text of the example file `coterie.toml`: every parameter with its documentation and default.
+    /// Returns a TOML file that has every parameter with its documentation and default.
     #[must_use]
     #[doc(hidden)]
     pub fn example() -> String {

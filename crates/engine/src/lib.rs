@@ -31,8 +31,8 @@ use coterie_base::databases::Databases;
 use coterie_base::lock::{Mutex, place};
 use coterie_base::working_memory::MemoryPool;
 use coterie_config::{Config, log_durability};
+use coterie_consensus::group::PriorVotes;
 use coterie_disk::wal::{self, Log, LogOffset};
-use coterie_order::group::PriorVotes;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
 use coterie_store::access::LfuSettings;
 use coterie_store::{AccessClock, Store, View};
@@ -45,8 +45,8 @@ pub use linearizable::followed::Change;
 pub use linearizable::group::Takeover;
 pub use linearizable::old_copies::OldCopyEnds;
 pub use linearizable::past::NotJoined;
-pub use linearizable::snapshot_transfer::LONG_PIECE_BYTES;
-pub use linearizable::snapshot_transfer::{Piece, continues_module, has_part};
+pub use linearizable::snapshot_transfer::LONG_CHUNK_BYTES;
+pub use linearizable::snapshot_transfer::{SnapshotChunk, continues_module, has_part};
 pub use memory::eviction::{EvictionPolicy, EvictionSettings, OutOfMemory};
 pub use memory::expiry::ExpiryCycle;
 pub use notices::report::{Basis, Report, Role};
@@ -154,8 +154,8 @@ pub struct Engine {
     /// See [`Transaction::claim_memory`].
     claimed_bytes: Mutex<u64>,
     eviction: memory::eviction::Pool,
-    /// See [`Engine::age_birth_pins`].
-    new_birth_pins: std::sync::atomic::AtomicUsize,
+    /// See [`Engine::age_creation_pins`].
+    new_creation_pins: std::sync::atomic::AtomicUsize,
     tiering: Arc<Tiering>,
     checkpoints: Checkpoints,
     marks: eventual::Marks,
@@ -235,7 +235,7 @@ impl Engine {
     }
 
     /// Has renames log their values while the result lives. A full resynchronization could have to begin again after each otherwise.
-    pub fn announce_filling(&self) -> Arc<()> {
+    pub fn announce_snapshot_transfer(&self) -> Arc<()> {
         self.fillings.clone()
     }
 
@@ -316,10 +316,10 @@ impl Engine {
     pub fn used_databases(&self) -> Databases {
         let mut used = BTreeSet::new();
         for id in self.store.ids() {
-            self.store.look_at_all(id, &mut |half| {
-                let databases = half.databases();
+            self.store.look_at_all(id, &mut |subpartition| {
+                let databases = subpartition.databases();
                 let has_keys =
-                    |id: &DatabaseId| half.keyspace(*id).is_some_and(|it| !it.is_empty());
+                    |id: &DatabaseId| subpartition.keyspace(*id).is_some_and(|it| !it.is_empty());
                 used.extend(databases.filter(has_keys));
             });
         }

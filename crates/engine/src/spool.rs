@@ -39,7 +39,7 @@ impl Interruptions {
 
 /// Returns whether a spool can help. The snapshots of other values never lack room.
 pub(crate) fn can_spool(entry: &Entry) -> bool {
-    entry.module_tag().is_none() && !entry.has_cold_shelves()
+    entry.module_tag().is_none() && !entry.has_cold_pages()
 }
 
 /// A queue of parts, in a file without a name.

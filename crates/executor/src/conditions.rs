@@ -81,7 +81,7 @@ fn await_replicas(
     {
         // Keeps the leases renewed.
         replication.transport.activity().note_work();
-        let leaders = &replication.ordered.leaders;
+        let leaders = &replication.linearizable.leaders;
         if record.is_some()
             || synced
             || seen.is_some_and(|end| !leaders.was_committed(*partition, end))
@@ -159,7 +159,7 @@ pub(crate) fn await_commit(
         false => &levels.write,
     };
     let quorums = quorums.iter().map(|quorum| quorum.synced(synced));
-    let leaders = &replication.ordered.leaders;
+    let leaders = &replication.linearizable.leaders;
     // A replica that follows another leader acknowledges without taking in, but ends this term first.
     if record.is_none()
         && quorums
@@ -169,7 +169,7 @@ pub(crate) fn await_commit(
     {
         return leaders.committed(partition, end);
     }
-    quorums.for_each(|quorum| outstanding.barrier.add_ordered(quorum, end, partition));
+    quorums.for_each(|quorum| outstanding.barrier.add_linearizable(quorum, end, partition));
     outstanding.reuse_lists();
     outstanding.led.push(Led {
         partition,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_cluster::topology::{Amendment, Entries};
 use tokio::sync::SemaphorePermit;
 
@@ -101,7 +101,7 @@ impl LoneTurn {
         self,
         work: impl FnOnce(&Node) -> R + Send + 'static,
     ) -> Result<R, CommandError> {
-        let done = try_aside(move || {
+        let done = try_offload(move || {
             let turn = self;
             work(&turn.0)
         });

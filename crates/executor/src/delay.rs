@@ -43,13 +43,13 @@ pub enum Delay {
     /// A large record is being appended, an index lags far behind its keys, or the node catches up on metadata.
     Append,
     /// The request must move to another thread; with its partitions if it holds them for long.
-    Aside(Option<Needs>),
+    Offload(Option<Needs>),
 }
 
 impl Delay {
     /// Returns whether the request is a long command, or waits for one.
     pub fn is_for_long_command(&self) -> bool {
-        matches!(self, Delay::Aside(_) | Delay::Behind(_) | Delay::Append) && !self.is_load()
+        matches!(self, Delay::Offload(_) | Delay::Behind(_) | Delay::Append) && !self.is_load()
     }
 
     /// Returns whether the request waits for cold values.
@@ -79,7 +79,7 @@ impl Delay {
             | Delay::EarlierReplies
             | Delay::Behind(_)
             | Delay::Append
-            | Delay::Aside(_) => Phase::Execution,
+            | Delay::Offload(_) => Phase::Execution,
         }
     }
 
@@ -100,7 +100,7 @@ impl Delay {
             }
             Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
             // The caller sees to these.
-            Delay::EarlierReplies | Delay::Aside(_) => {}
+            Delay::EarlierReplies | Delay::Offload(_) => {}
             Delay::Append => tokio::time::sleep(APPEND_PAUSE).await,
             Delay::Behind(end) => end.reached().await,
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
@@ -109,7 +109,7 @@ impl Delay {
                     // All waits together must outlast a failover. News of a leader ends each at once.
                     let pause = LEADER_PAUSE
                         + it.transport.request_tolerance() / u32::from(LEADER_WAITS_MAX);
-                    it.ordered.leaders.news_of(partition, pause).await;
+                    it.linearizable.leaders.news_of(partition, pause).await;
                 }
             }
             Delay::ReadIndex(leader, ticket) => {

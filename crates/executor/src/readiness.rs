@@ -21,7 +21,7 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if node.scripts.is_busy() {
         found.push("A script has exceeded its time limit.".to_owned());
     }
-    if node.following.is_loading() {
+    if node.inbound.is_loading() {
         found.push("The full sync from the source has not finished.".to_owned());
     }
     if node.is_restoring.load(Relaxed) {
@@ -42,7 +42,7 @@ pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
         found.push(format!("The node's topology is stale: {failure}."));
     }
     // Otherwise, the loss of one partition would take all nodes out of a load balancer.
-    let needs_no_leader = node.engine.store().merging_partitions() > 0;
+    let needs_no_leader = node.engine.store().eventual_partitions() > 0;
     let is_served = |id| has_quorum(view, id) && (needs_no_leader || !is_stalled(node, id));
     if !view.partitions().iter().any(is_served) {
         found.extend(unserved(node, view));

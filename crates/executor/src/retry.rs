@@ -55,7 +55,7 @@ pub async fn retry<R: Retry>(node: &Arc<Node>, request: &mut R, mut thread: Thre
             Ok(done) => return done,
             Err(delay) => delay,
         };
-        if let Delay::Aside(needs) = &delay {
+        if let Delay::Offload(needs) = &delay {
             thread = Thread::Offloaded(needs.clone());
         }
         if let ControlFlow::Break(done) = request.wait(node, delay).await {
@@ -74,7 +74,7 @@ pub(crate) fn delay_after(
 ) -> Option<Delay> {
     match *error {
         CommandError::NoRoom(NoRoom::Preparing, bytes) => Some(Delay::Room(bytes)),
-        CommandError::TakesLong => Some(Delay::Aside(Some(needs(node, session, spec, request)))),
+        CommandError::TakesLong => Some(Delay::Offload(Some(needs(node, session, spec, request)))),
         _ if error.lacks_memory() => {
             let delay = working_memory::delay(node, session, request);
             if delay.is_none() && multi::is_exec(spec) {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_disk::wal::{SystemFiles, durable};
 use coterie_engine::Engine;
 use coterie_executor::node::Node;
@@ -89,7 +89,7 @@ impl StagedCopy {
         // The thread of a cancelled attempt may still use its name.
         let extension = format!("{}.{UNFINISHED}", COUNT.fetch_add(1, Relaxed));
         let (copy, temporary) = (self.clone(), self.path.with_extension(extension));
-        aside(move || {
+        offload(move || {
             Ok(Writer(Arc::new(Unfinished {
                 file: File::create_new(&temporary)?,
                 length: AtomicU64::new(0),
@@ -103,7 +103,7 @@ impl StagedCopy {
     /// Opens the file, if a whole one is there.
     pub async fn open(&self) -> Result<Option<Reader>, StagingError> {
         let path = self.path.clone();
-        aside(move || match File::open(path) {
+        offload(move || match File::open(path) {
             Ok(file) => Ok(Some(Reader {
                 length: file.metadata()?.len(),
                 file: Arc::new(file),
@@ -118,13 +118,13 @@ impl StagedCopy {
     /// Deletes the whole file, if there is one.
     pub async fn remove(&self) {
         let path = self.path.clone();
-        aside(move || remove(&path)).await;
+        offload(move || remove(&path)).await;
     }
 
     /// Deletes what a crash has left of a file that was not whole.
     pub(crate) async fn remove_unfinished(&self) {
         let path = self.path.clone();
-        aside(move || {
+        offload(move || {
             let entries = path.parent().and_then(|it| fs::read_dir(it).ok());
             for other in entries.into_iter().flatten().flatten().map(|it| it.path()) {
                 let is_unfinished = other.extension().is_some_and(|it| it == UNFINISHED);
@@ -184,7 +184,7 @@ pub struct Writer(Arc<Unfinished>);
 impl Writer {
     pub async fn push(&self, record: Vec<u8>) -> Result<(), StagingError> {
         let this = self.0.clone();
-        aside(move || {
+        offload(move || {
             let length = u32::try_from(record.len()).map_err(io::Error::other)?;
             let checksum = crc32fast::hash(&record);
             this.append(&[&length.to_le_bytes(), &checksum.to_le_bytes(), &record])
@@ -195,13 +195,13 @@ impl Writer {
     /// Appends [bytes of another such file](Reader::bytes_at).
     pub(crate) async fn push_bytes(&self, bytes: Vec<u8>) -> Result<(), StagingError> {
         let this = self.0.clone();
-        aside(move || this.append(&[&bytes])).await
+        offload(move || this.append(&[&bytes])).await
     }
 
     /// Makes the file whole and durable.
     pub async fn finish(&self) -> Result<(), StagingError> {
         let this = self.0.clone();
-        aside(move || {
+        offload(move || {
             let sync = || this.file.sync_all();
             Ok(durable::replace_with(
                 &SystemFiles,
@@ -229,7 +229,7 @@ impl Reader {
             return Ok(None);
         }
         let this = self.clone();
-        let record = aside(move || this.read_record()).await?;
+        let record = offload(move || this.read_record()).await?;
         self.offset += (HEAD_BYTES + record.len()) as u64;
         Ok(Some(record))
     }
@@ -237,7 +237,7 @@ impl Reader {
     /// Returns up to `count` bytes of the file as they are; none at its end.
     pub async fn bytes_at(&self, offset: u64, count: usize) -> Result<Vec<u8>, StagingError> {
         let this = self.clone();
-        Ok(aside(move || this.read(offset, count)).await?)
+        Ok(offload(move || this.read(offset, count)).await?)
     }
 
     fn read_record(&self) -> Result<Vec<u8>, StagingError> {

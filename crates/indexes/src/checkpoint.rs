@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::test_hooks::batch_limit;
 use coterie_disk::wal::LogOffset;
 use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointWriter};
@@ -90,7 +90,7 @@ pub async fn keep_saving(node: Arc<Node>) {
     loop {
         Search::of(&node).saving_due.notified().await;
         let node = node.clone();
-        aside(move || {
+        offload(move || {
             let (search, phase) = (Search::of(&node), node.phase());
             let _turn = search.saving.lock();
             for index in search.indexes.load_full().iter() {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
-use coterie_base::test_hooks::plant;
+use coterie_base::offload::offload;
+use coterie_base::test_hooks::inject_bug;
 use coterie_base::working_memory::Reservation;
+use coterie_consensus::Term;
 use coterie_executor::error::MOVING;
 use coterie_executor::node::Node;
 use coterie_executor::reply::{Reply, limit};
@@ -14,7 +15,6 @@ use coterie_executor::scatter::everywhere_within;
 use coterie_executor::scatter::whole_partitions::WholePartitions;
 use coterie_executor::session::Origin;
 use coterie_executor::{CommandError, Control, Deferred, Walked, consensus, distributed};
-use coterie_order::Term;
 use coterie_protocol::frame::{self, next_token};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, PartitionId, RespVersion};
@@ -51,7 +51,11 @@ pub async fn parse(
     let (definition, settings) = (index.definition.clone(), settings(node, index));
     let is_long = words.allocated_bytes() > BRIEF_BYTES;
     let parse = move || Question::parse(words.request(), &definition, settings).map(Arc::new);
-    if is_long { aside(parse).await } else { parse() }
+    if is_long {
+        offload(parse).await
+    } else {
+        parse()
+    }
 }
 
 impl Inquiry {
@@ -68,7 +72,7 @@ impl Inquiry {
         let bytes = replies.iter().map(Vec::len).sum();
         question.reserve(&mut memory, bytes).map_err(refusal)?;
         match bytes > BRIEF_BYTES {
-            true => aside(move || read_replies(&question, replies, memory, true)).await,
+            true => offload(move || read_replies(&question, replies, memory, true)).await,
             false => read_replies(&question, replies, memory, false),
         }
     }
@@ -207,7 +211,7 @@ pub fn share(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
         let task = inquiry.task(asked.clone().filter(|it| it.len() < count));
         match answer_here(&node, &origin, task).await? {
             Some(found) if found.took_long => {
-                aside(move || encode(&node, &inquiry.question, found.answer)).await
+                offload(move || encode(&node, &inquiry.question, found.answer)).await
             }
             Some(found) => encode(&node, &inquiry.question, found.answer),
             None if is_relayed => Ok(relay(&node, origin, asked, &inquiry).await),
@@ -266,8 +270,8 @@ async fn relay(
 fn leads_group(node: &Node, origin: &Origin) -> Option<Term> {
     let replication = node.others()?;
     let term = own_term(node, PartitionId(0)).filter(|it| it.is_grouped())?;
-    let is_ordered = replication.routes().is_one_keyspace(origin.database);
-    (is_ordered && !node.engine.store().is_merging()).then_some(term)
+    let is_linearizable = replication.routes().is_one_keyspace(origin.database);
+    (is_linearizable && !node.engine.store().has_eventual_databases()).then_some(term)
 }
 
 fn own_term(node: &Node, id: PartitionId) -> Option<Term> {
@@ -324,7 +328,7 @@ async fn answer_here(
 async fn is_committed(walked: &Walked) -> bool {
     /// Stands in for the reply, and is replaced by an error if the commit fails.
     const CERTAIN: &[u8] = b"+OK\r\n";
-    plant!(FindsUncommitted, return true);
+    inject_bug!(FindsUncommitted, return true);
     let mut verdict = CERTAIN.to_vec();
     walked.settle(&mut verdict).await;
     verdict == CERTAIN
@@ -332,8 +336,8 @@ async fn is_committed(walked: &Walked) -> bool {
 
 /// Waits for the distributed transactions that are prepared now. Their clients may have been answered already (Q6).
 async fn await_prepared(node: &Node, task: &Task) -> Result<(), Interrupt> {
-    plant!(QueriesPastIntents, return Ok(()));
-    plant!(
+    inject_bug!(QueriesPastIntents, return Ok(()));
+    inject_bug!(
         QueriesPastInheritedIntents,
         if !node.distributed.may_hold_locks() {
             return Ok(());

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_search::{Content, Definition, Extract, Index, Source, Stamp};
 use coterie_store::partition::pinned::{Pinned, PinnedQueue, UnreadableKey};
@@ -25,7 +25,7 @@ pub type Logged = (Term, LogOffset);
 pub type Seen = Arc<BTreeMap<PartitionId, Logged>>;
 
 pub fn logged(partition: &Partition) -> Option<Logged> {
-    let position = partition.copy().filter(|it| it.leads())?.position();
+    let position = partition.replica().filter(|it| it.leads())?.position();
     Some((position.term, position.end))
 }
 
@@ -56,7 +56,7 @@ impl Document {
         match entry.filter(|it| has_type(it, definition.source())) {
             None => Document::Absent,
             Some(entry) if entry.is_cold() => {
-                plant!(SkipsColdValues, return Document::Absent);
+                inject_bug!(SkipsColdValues, return Document::Absent);
                 Document::Cold(partition.id(), partition.pin(database, entry))
             }
             Some(entry) => match entry
@@ -236,7 +236,7 @@ impl Contents {
     }
 
     fn remove_unconfirmed(&mut self) {
-        plant!(TrustsSavedIndex, return);
+        inject_bug!(TrustsSavedIndex, return);
         self.index_mut().remove_unconfirmed();
     }
 

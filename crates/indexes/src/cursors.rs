@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::node::Node;
 use coterie_executor::reply::limit;
@@ -213,7 +213,7 @@ impl Cursor {
             return self.reply(node, index, page, form);
         }
         let (node, index) = (node.clone(), index.clone());
-        aside(move || self.reply(&node, &index, page, form)).await
+        offload(move || self.reply(&node, &index, page, form)).await
     }
 
     /// Writes the next page, which has been loaded unless it holds rows. After an error, the same page can be read again.

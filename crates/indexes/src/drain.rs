@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use coterie_base::test_hooks::{Limit, plant};
+use coterie_base::test_hooks::{Limit, inject_bug};
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
 use coterie_search::Source;
@@ -120,7 +120,7 @@ impl LiveIndex {
             if (self.subscription.changed()).all(|id| ids.binary_search(&id).is_ok()) {
                 guards
                     .iter_mut()
-                    .for_each(|it| it.show(it.half_of(self.database)));
+                    .for_each(|it| it.show(it.mode_of(self.database)));
                 return Ok(guards);
             }
             ids = store.ids().collect();
@@ -141,7 +141,7 @@ impl LiveIndex {
         now_ms: u64,
         pace: &Pace,
     ) -> Result<u64, Interrupt> {
-        plant!(MissesOwnWrites, return Ok(self.queue.lock().pushed()));
+        inject_bug!(MissesOwnWrites, return Ok(self.queue.lock().pushed()));
         let batch = self.subscribe(guards, now_ms);
         self.queue.lock().push(batch);
         for guard in &mut *guards {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::test_hooks::{has_threads, preempt};
 use coterie_executor::node::Node;
 use tokio::time::{Instant, timeout_at};
@@ -45,7 +45,7 @@ pub async fn keep_indexing(node: Arc<Node>) {
         preempt().await;
         let own = node.clone();
         let are_cursors_due = cursors_due.take_if(|it| *it <= Instant::now()).is_some();
-        let (progress, has_cursors) = aside(move || {
+        let (progress, has_cursors) = offload(move || {
             let indexes = Search::of(&own).agenda.take_pending();
             let has_cursors = indexes.iter().any(|it| it.cursors.len() > 0);
             let progress = take_turn(&own, &indexes);

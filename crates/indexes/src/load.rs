@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_executor::node::Node;
 use coterie_protocol::PartitionId;
@@ -313,7 +313,7 @@ impl<'a> Loader<'a> {
         self.pace
             .allow(is_same || self.index.definition.extracts_directly())?;
         let matches = |content: &Content<'_>| {
-            plant!(ReturnsChangedDocument, return true);
+            inject_bug!(ReturnsChangedDocument, return true);
             is_same || self.query.still_matches(hit, *content)
         };
         match content.filter(matches) {

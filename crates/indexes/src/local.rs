@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use coterie_base::lock::ReadGuard;
-use coterie_base::offload::aside;
-use coterie_base::test_hooks::{plant, preempt};
+use coterie_base::offload::offload;
+use coterie_base::test_hooks::{inject_bug, preempt};
 use coterie_base::working_memory::Consumer;
 use coterie_executor::CommandError;
 use coterie_executor::node::Node;
@@ -70,8 +70,8 @@ impl Data<'_, '_> {
             Data::Shared(store) => {
                 let mut guard =
                     pace.lock(store, id, |rest| key.is_some_and(|it| !rest.lacks(it)))?;
-                let half = guard.half_of(database);
-                guard.show(half);
+                let mode = guard.mode_of(database);
+                guard.show(mode);
                 Ok(visit(&mut guard))
             }
         }
@@ -209,7 +209,7 @@ impl Task {
             Search::of(node).offloads.fetch_add(1, SeqCst);
         }
         let (task, node, threads) = (self.clone(), node.clone(), threads.clone());
-        aside(move || {
+        offload(move || {
             let _threads = threads;
             work(&task, &node, &Pace::until(task.deadline))
         })
@@ -354,7 +354,7 @@ impl Task {
         data: &mut Data<'_, '_>,
         pace: &Pace,
     ) -> Result<(), Interrupt> {
-        plant!(QueriesDuringCopy, return Ok(()));
+        inject_bug!(QueriesDuringCopy, return Ok(()));
         if !node.region.is_standby() {
             return Ok(());
         }
@@ -472,7 +472,7 @@ impl Task {
                 let number = index.drain_in_transaction(node, guards, *now_ms, pace)?;
                 return index.contents_from(node, number, pace);
             }
-            plant!(
+            inject_bug!(
                 SkipsMarks,
                 if index.unscanned() == 0 {
                     return index.contents_from(node, 0, pace);
@@ -480,7 +480,7 @@ impl Task {
             );
             match index.drain(node, pace)? {
                 Drained::Building => {
-                    plant!(
+                    inject_bug!(
                         QueriesDuringBackfill,
                         return index.contents_from(node, 0, pace)
                     );
@@ -490,7 +490,7 @@ impl Task {
                     drop(index.contents_from(node, u64::MAX, pace)?)
                 }
                 Drained::Behind(_) => {
-                    plant!(
+                    inject_bug!(
                         QueriesBetweenSnapshots,
                         return index.contents_from(node, u64::MAX, pace)
                     );

@@ -4,7 +4,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_config::{Config, OnTimeout};
 use coterie_executor::node::Node;
 use coterie_executor::reply::limit;
@@ -134,11 +134,11 @@ impl Asker {
         };
         if finish.computes() {
             let _thread = Search::of(node).threads(1, finish.deadline()).await?;
-            return aside(move || finish.reply(answers)).await;
+            return offload(move || finish.reply(answers)).await;
         }
         // `FT.INFO` reads this node's contents too, which a large batch may hold.
         match answers.are_large || matches!(*finish.question, Question::Count) {
-            true => aside(move || finish.reply(answers)).await,
+            true => offload(move || finish.reply(answers)).await,
             false => finish.reply(answers),
         }
     }

@@ -41,8 +41,8 @@ pub fn advance(node: &Node, indexes: &[&LiveIndex]) -> Result<(), Interrupt> {
             };
             let pace = Pace::until(Some(Instant::now() + MOMENT));
             let mut guard = pace.wait(|time| node.engine.store().lock_within(id, time))?;
-            let half = guard.half_of(database);
-            guard.show(half);
+            let mode = guard.mode_of(database);
+            guard.show(mode);
             slice(node, group, &mut guard, now_ms(node));
         }
     }

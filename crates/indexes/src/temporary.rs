@@ -60,8 +60,8 @@ async fn poll(node: &Arc<Node>, origin: &Origin) -> BTreeMap<u64, Vec<u64>> {
 /// Returns whether this node decides. A standby and a replica of Redis leave that to their source.
 fn decides(node: &Node) -> bool {
     check_primary(node).is_ok()
-        && !node.following.is_on()
-        && (node.others()).is_none_or(|it| it.ordered.leaders.is_ready(PartitionId(0)))
+        && !node.inbound.is_on()
+        && (node.others()).is_none_or(|it| it.linearizable.leaders.is_ready(PartitionId(0)))
 }
 
 pub async fn drop_idle(node: Arc<Node>) {

@@ -54,11 +54,11 @@ pub(crate) trait Server {
 
 /// Gives the running script access to a [`Server`], which is set only while a script runs.
 #[derive(Default)]
-pub(crate) struct Door {
+pub(crate) struct Binding {
     server: Cell<Option<NonNull<dyn Server>>>,
     watch: Watch,
     request: RefCell<OwnedRequest>,
-    /// Reply to the last command. Changed only by [`Door::execute`] and [`Door::shrink`], and read only between
+    /// Reply to the last command. Changed only by [`Binding::execute`] and [`Binding::shrink`], and read only between
     /// two calls of these.
     reply: UnsafeCell<Vec<u8>>,
     /// Panic of the server during a call, which is resumed after Lua's frames have returned.
@@ -78,18 +78,18 @@ enum Asked {
     Closed,
 }
 
-impl Door {
+impl Binding {
     /// Creates a door without a server.
     pub fn new(watch: Watch) -> Rc<Self> {
-        Rc::new(Door {
+        Rc::new(Binding {
             watch,
-            ..Door::default()
+            ..Binding::default()
         })
     }
 
     /// Runs something with access to this server.
     pub fn open<R>(&self, server: &dyn Server, run: impl FnOnce() -> R) -> R {
-        struct Closing<'d>(&'d Door, Option<NonNull<dyn Server>>);
+        struct Closing<'d>(&'d Binding, Option<NonNull<dyn Server>>);
         impl Drop for Closing<'_> {
             fn drop(&mut self) {
                 self.0.server.set(self.1);
@@ -142,7 +142,7 @@ impl Door {
         })
     }
 
-    /// Implements [`Door::ask`]. Never raises a Lua error, but may panic.
+    /// Implements [`Binding::ask`]. Never raises a Lua error, but may panic.
     fn execute(&self, state: *mut lua_State) -> Asked {
         if self.panic.borrow().is_some() || self.watch.look_unless_fresh().is_err() {
             return Asked::Ended;
@@ -213,17 +213,17 @@ fn words(state: *mut lua_State, request: &mut OwnedRequest) -> Result<(), Asked>
 /// Lua calls it, with these upvalues.
 unsafe extern "C-unwind" fn call<const CATCHES: bool>(state: *mut lua_State) -> c_int {
     // SAFETY: the first upvalue is the door, which lives as long as the interpreter. From here on there is nothing in
-    // this frame or those of what it calls that would have to be dropped, but in `Door::ask`, which raises nothing.
+    // this frame or those of what it calls that would have to be dropped, but in `Binding::ask`, which raises nothing.
     // After it the stack is empty, with at least the room that a function of C finds there (LUA_MINSTACK).
     unsafe {
-        let door = ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Door>();
-        let asked = (*door).ask(state);
+        let binding = ffi::lua_touserdata(state, ffi::lua_upvalueindex(1)).cast::<Binding>();
+        let asked = (*binding).ask(state);
         // The arguments are copied. Removing them leaves their slots, which Lua limits per function, to the
         // reply.
         ffi::lua_settop(state, 0);
         let failed = match asked {
             Asked::Replied => {
-                let reply: &[u8] = &*(*door).reply.get();
+                let reply: &[u8] = &*(*binding).reply.get();
                 if let Err(text) = push_reply(state, reply) {
                     ffi::lua_settop(state, 0);
                     push_text(state, text);
@@ -427,7 +427,7 @@ unsafe fn push_items(
 }
 
 /// `redis.call` and `redis.pcall`.
-pub(crate) fn install(lua: &Lua, server: &Table, door: &Rc<Door>) -> mlua::Result<()> {
+pub(crate) fn install(lua: &Lua, server: &Table, binding: &Rc<Binding>) -> mlua::Result<()> {
     let watch = Watch::of(lua);
     let raising = lua.create_function(move |lua, what: Value| -> mlua::Result<()> {
         let raised = match &what {
@@ -445,8 +445,8 @@ pub(crate) fn install(lua: &Lua, server: &Table, door: &Rc<Door>) -> mlua::Resul
         Err(raised.into())
     })?;
     // The interpreter keeps it alive.
-    lua.set_app_data(door.clone());
-    let at = Rc::as_ptr(door).cast_mut().cast::<c_void>();
+    lua.set_app_data(binding.clone());
+    let at = Rc::as_ptr(binding).cast_mut().cast::<c_void>();
     let functions: [(_, ffi::lua_CFunction); 2] =
         [("call", call::<false>), ("pcall", call::<true>)];
     for (name, function) in functions {

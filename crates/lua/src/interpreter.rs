@@ -296,8 +296,10 @@ impl Interpreter {
         callee: Callee<'_>,
         server: &dyn Server,
     ) -> mlua::Result<Result<Returned, Value>> {
-        let Sandbox { door, launcher, .. } = &self.sandbox;
-        let outcome = door.open(server, || self.sandbox.limited(|| launcher.call(callee)))?;
+        let Sandbox {
+            binding, launcher, ..
+        } = &self.sandbox;
+        let outcome = binding.open(server, || self.sandbox.limited(|| launcher.call(callee)))?;
         match outcome {
             Err(Value::Error(_)) => Err(no_memory()),
             // Lua raises a lack of memory as this string, without calling the error handler.

@@ -7,7 +7,7 @@ use std::time::Instant;
 use coterie_base::redis_version::RedisVersion;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
 
-use crate::binding::{self, CLOSED, Door};
+use crate::binding::{self, Binding, CLOSED};
 use crate::error::{self, Raised};
 use crate::launcher::Launcher;
 use crate::random::Random;
@@ -34,7 +34,7 @@ pub(crate) struct Sandbox {
     set_version: Function,
     version: Cell<Option<RedisVersion>>,
     /// Connects the running script to the server.
-    pub door: Rc<Door>,
+    pub binding: Rc<Binding>,
     pub watch: Watch,
 }
 
@@ -53,14 +53,14 @@ impl Sandbox {
         let host = lua.create_table()?;
         let watch = Watch::default();
         lua.set_app_data(watch.clone());
-        let door = Door::new(watch.clone());
+        let binding = Binding::new(watch.clone());
         libraries::strings::install(&lua, &globals.raw_get("string")?, &host)?;
         define_random(&lua, &host)?;
         define_host(&lua, &host, &watch)?;
         let proxies = lua.create_table()?;
         guards::install(&lua, &globals, &proxies, &host.raw_get("look")?)?;
         host.raw_set("proxies", proxies)?;
-        define_server(&lua, &host, &door)?;
+        define_server(&lua, &host, &binding)?;
         // Before the prelude replaces `xpcall`.
         let (xpcall, failed) = (globals.raw_get("xpcall")?, host.raw_get("failed")?);
         let launcher = Launcher::new(&lua, xpcall, failed, &globals)?;
@@ -85,7 +85,7 @@ impl Sandbox {
             set_loading,
             set_version,
             version: Cell::new(None),
-            door,
+            binding,
             watch,
         };
         sandbox.refresh_version()?;
@@ -140,9 +140,9 @@ fn define_host(lua: &Lua, host: &Table, watch: &Watch) -> mlua::Result<()> {
 }
 
 /// Defines the functions of the table `redis` that are answered by the server.
-fn define_server(lua: &Lua, host: &Table, door: &Rc<Door>) -> mlua::Result<()> {
+fn define_server(lua: &Lua, host: &Table, binding: &Rc<Binding>) -> mlua::Result<()> {
     let server = lua.create_table()?;
-    binding::install(lua, &server, door)?;
+    binding::install(lua, &server, binding)?;
     let names = [
         "log",
         "setresp",
@@ -152,10 +152,10 @@ fn define_server(lua: &Lua, host: &Table, door: &Rc<Door>) -> mlua::Result<()> {
         "register_function",
     ];
     for name in names {
-        let (door, watch) = (door.clone(), Watch::of(lua));
+        let (binding, watch) = (binding.clone(), Watch::of(lua));
         let function = lua.create_function(move |lua, arguments: MultiValue| {
             watch.look()?;
-            let answer = door.with(|server| server.answer(lua, name, &arguments));
+            let answer = binding.with(|server| server.answer(lua, name, &arguments));
             let answer = answer.unwrap_or_else(|| Ok(Err(CLOSED.to_owned())))?;
             answer.map_err(|text| Raised::reply(lua, text.into_bytes()).into())
         })?;

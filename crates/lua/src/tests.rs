@@ -506,7 +506,7 @@ fn large_buffers_are_given_back() {
     let text = "return #redis.call('$20000000\\r\\n' .. string.rep('x', 20000000) .. '\\r\\n')";
     let outcome = echo(&mut interpreter, text, b"");
     assert_eq!(outcome, Ok(":20000000\r\n".to_owned()));
-    let kept = interpreter.sandbox.door.allocated_bytes();
+    let kept = interpreter.sandbox.binding.allocated_bytes();
     assert!(kept <= 200_000, "{kept}");
 }
 

@@ -6,10 +6,10 @@ use coterie_engine::Transaction;
 use coterie_engine::links::{Links, Needed};
 use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::call::interruption::{Progress, refusal};
-use coterie_executor::cold::shelves::{INCOMPLETE, Loader};
+use coterie_executor::cold::pages::{INCOMPLETE, Loader};
 use coterie_executor::node::Node;
 use coterie_executor::working_memory::WorkingSet;
-use coterie_executor::{Call, CommandError, CommandResult, Haste, table};
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy, table};
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
 use coterie_types::chunks::Chunk;
@@ -51,7 +51,10 @@ pub fn prepare_rename(
         .find(call.database, from)
         .and_then(|it| it.module());
     // Where replicas merge, values can't be edited (K6).
-    if let Some(value) = value.filter(|_| !call.transaction.is_replicated()).cloned() {
+    if let Some(value) = value
+        .filter(|_| !call.transaction.is_eventually_consistent())
+        .cloned()
+    {
         evaluate(call, &|it| value.prepare_rename(it, from, to), &mut writes)?;
     }
     Ok(writes)
@@ -81,7 +84,7 @@ fn evaluate(
             node: call.node,
             transaction: call.transaction,
             database: call.database,
-            haste: call.haste,
+            offload_policy: call.offload_policy,
             links: &links,
             loader: call.loader(),
             progress: Progress::default(),
@@ -110,7 +113,7 @@ struct Server<'c, 'x> {
     node: &'c Node,
     transaction: &'c Transaction<'x>,
     database: DatabaseId,
-    haste: &'c Haste,
+    offload_policy: &'c OffloadPolicy,
     links: &'c Links,
     /// The linked keys that the handler has asked for beyond those.
     missing: RefCell<Links>,
@@ -140,7 +143,7 @@ impl Host for Server<'_, '_> {
         }
         // The handler goes on as if the key were missing, and so finds its other links too. That outcome is discarded, except
         // where replicas merge: there, values can only be read, each by itself (K6).
-        if !self.transaction.is_replicated() {
+        if !self.transaction.is_eventually_consistent() {
             let mut missing = self.missing.borrow_mut();
             let most = missing.entry(key.into()).or_insert(needed);
             *most = needed.max(*most);
@@ -174,7 +177,7 @@ impl Resources for Server<'_, '_> {
     fn allow_work(&self, nanoseconds: usize) -> Outcome {
         let work = self.progress.add_work(nanoseconds);
         // A worker goes through about a byte in a nanosecond.
-        self.progress.check(self.haste.allow_bytes(work))
+        self.progress.check(self.offload_policy.allow_bytes(work))
     }
 
     fn allow_memory(&self, bytes: usize) -> Outcome {

@@ -81,11 +81,11 @@ fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>], is_verbatim: bool)
         group_by_key(effects);
     }
     let by_key = || effects.chunk_by(|a, b| a.key() == b.key());
-    if call.transaction.is_replicated() {
+    if call.transaction.is_eventually_consistent() {
         // Where replicas merge, the whole value is logged.
         let values =
             by_key().filter_map(|it| call.transaction.find(call.database, it[0].key()?)?.module());
-        call.haste
+        call.offload_policy
             .allow_bytes(values.map(|it| it.encoded_bytes_max()).sum())?;
     }
     call.reserve_bytes(by_key().map(|it| call.bytes_in_log(it)).sum())?;

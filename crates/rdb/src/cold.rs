@@ -52,7 +52,7 @@ impl ColdKeys {
         } else if let Some(key) = self.large.pop() {
             self.long = Some(Writing::of(key, encoder));
         } else if let Some((database, entry)) = self.pinned.read(store)? {
-            if entry.has_cold_shelves() && entry.module_tag().is_none() {
+            if entry.has_cold_pages() && entry.module_tag().is_none() {
                 // Nothing writes to this copy, which goes to its readers.
                 self.large
                     .push(LargeKey::of(database, &entry, &MemoryPool::unlimited()));
@@ -60,8 +60,8 @@ impl ColdKeys {
             }
             store.check_encoding(database, &entry, machine_bytes)?;
             // A value is in memory several times while it is encoded.
-            let loaded = match entry.cold_shelf_bytes() <= machine_bytes / 8 {
-                true => entry.load_shelves(),
+            let loaded = match entry.cold_page_bytes() <= machine_bytes / 8 {
+                true => entry.load_pages(),
                 false => Err(ColdError::Unavailable("it is too large for memory".into())),
             };
             loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;

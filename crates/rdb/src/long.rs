@@ -1,4 +1,4 @@
-//! Encodes a list or stream that may be larger than memory, a shelf at a time.
+//! Encodes a list or stream that may be larger than memory, a page at a time.
 
 use std::io;
 
@@ -71,7 +71,7 @@ impl Pass {
         }
     }
 
-    /// Begins a pass over an entry that does not change; `None` unless its value is in shelves.
+    /// Begins a pass over an entry that does not change; `None` unless its value is in pages.
     pub fn over(entry: &Entry) -> Option<(Pass, ValueReader)> {
         entry.own_blocks().map(|blocks| {
             let pass = Pass::new(blocks.kind(), blocks.len(), Backlen::Padded);
@@ -132,7 +132,7 @@ pub struct Payloads<'a> {
 impl<'a> Payloads<'a> {
     /// Splits a long list, stream or module value into parts of about this size. Any other value has one, as from [`encode_exact`].
     pub fn of(entry: &'a Entry, part_bytes: usize) -> Self {
-        let is_long = entry.has_cold_shelves() || entry.is_collection_above(part_bytes);
+        let is_long = entry.has_cold_pages() || entry.is_collection_above(part_bytes);
         let pass = is_long.then(|| Pass::over(entry)).flatten();
         Payloads {
             entry: Some(entry),

@@ -1,4 +1,4 @@
-//! Splits a large collection that has no shelves into payloads for `RESTORE` and `COTERIE.BACKUP APPEND`.
+//! Splits a large collection that has no pages into payloads for `RESTORE` and `COTERIE.BACKUP APPEND`.
 
 use coterie_store::{Entry, Kind};
 
@@ -37,7 +37,7 @@ pub fn split_collection(entry: &Entry, part_bytes: usize) -> Option<Vec<(usize, 
                 out.extend_from_slice(&score.to_le_bytes());
             }
         }
-        Kind::List if entry.shelves().is_none() => {
+        Kind::List if entry.pages().is_none() => {
             parts.kind = kinds::LIST;
             entry
                 .list()?

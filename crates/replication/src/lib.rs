@@ -23,10 +23,10 @@
 //! | `consumers` | delays the end of a drain for consumers of the change feed |
 //! | `hot_keys` | keeps the leader's hot values in memory on its followers |
 //! | `used_keys` | tells leaders which keys were read at this follower |
-//! | `thrift` | which peers can be sent the log in larger batches |
+//! | `batching_delay` | which peers can be sent the log in larger batches |
 //! | `operations` | identities of requests that are executed exactly once |
-//! | `ordered` | partitions with a leader |
-//! | `merging` | databases whose replicas merge instead |
+//! | `linearizable` | partitions with a leader |
+//! | `eventual` | databases whose replicas merge instead |
 //! | `wire` | bodies of frames |
 //!
 //! This crate is internal, and may change in any version.
@@ -52,7 +52,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
 use coterie_base::test_hooks::watch;
-use coterie_protocol::{Actor, DatabaseId, Epoch, NodeId, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, NodeId, PartitionId, Version};
 use tokio::sync::Notify;
 
 pub use commit::barrier::{Barrier, Condition, Local};
@@ -63,7 +63,7 @@ pub use routes::quorum::{Quorum, Terms};
 // For the fuzz targets.
 pub use commit::waiters::{TimedOut, Waiters};
 pub use eventual::{SyncAnswer, SyncRequest};
-use linearizable::Ordered;
+use linearizable::Linearizable;
 pub use linearizable::operations::InBatch;
 pub use linearizable::operations::{Operation, Operations};
 pub use peers::{Peer, Peers};
@@ -71,15 +71,15 @@ pub use routes::{Route, Routes};
 pub use tasks::Task;
 
 use coterie_base::clock::Clock;
-use coterie_base::supervision::lasting;
+use coterie_base::supervision::supervised;
 use coterie_cluster::topology::{Policy, Topology};
 use coterie_cluster::transport::{CallId, Inbound, Service, Transport};
 use coterie_config::Config;
 use coterie_disk::wal::Durability;
 use coterie_engine::Engine;
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 
-use eventual::Merging;
+use eventual::Eventual;
 use streams::intake::Message;
 
 /// What the quorum path of a node consists of.
@@ -103,9 +103,9 @@ pub struct Replication {
     epoch: watch::Sender<Epoch>,
     missing: Mutex<Option<peers::staleness::Missing>>,
     /// 0 before the topology gave one out.
-    actor: AtomicU16,
+    incarnation: AtomicU16,
     clustered: AtomicBool,
-    merging: Merging,
+    eventual: Eventual,
     window: streams::outflow::Window,
     transfers: linearizable::repair::Transfers,
     /// Lets one repair run at a time, since a peer sends this node one key at a time.
@@ -121,7 +121,7 @@ pub struct Replication {
     pub repaired_keys: AtomicU64,
     streams: Mutex<Vec<NodeId>, { place::TURN }>,
     /// Told when a peer knows more of this node's log than there is: its end was lost, and with it the right to give
-    /// out versions under the same actor.
+    /// out versions under the same incarnation.
     pub log_lost: Notify,
     /// Of databases whose policy says nothing of it; a [`Durability`].
     durability: AtomicU8,
@@ -130,7 +130,7 @@ pub struct Replication {
     /// See [`Replication::watch_all`].
     watches_all: AtomicBool,
     /// Leaders, and how changes that have one order reach replicas.
-    pub ordered: Ordered,
+    pub linearizable: Linearizable,
 }
 
 /// Where requests go, and a guard that keeps that epoch from being over as long as new ones may be routed by it.
@@ -174,7 +174,7 @@ impl Replication {
         let routes = Routes::new(topology.clone(), &peers, None)
             .unwrap_or_else(|| unreachable!("a topology of fewer nodes than a set has bits"));
         let epochs = Arc::default();
-        let ordered = Ordered::new(partitions, engine.log().directory());
+        let linearizable = Linearizable::new(partitions, engine.log().directory());
         let replication = Replication {
             waiters: Waiters::new(
                 engine.log().clone(),
@@ -191,9 +191,9 @@ impl Replication {
             max_drift_ms: AtomicU64::new(0),
             epoch: watch::Sender::new(epoch),
             missing: Mutex::default(),
-            actor: AtomicU16::new(0),
+            incarnation: AtomicU16::new(0),
             clustered: AtomicBool::new(false),
-            merging: Merging::new(partitions),
+            eventual: Eventual::new(partitions),
             window: streams::outflow::Window::default(),
             transfers: linearizable::repair::Transfers::default(),
             repair_turn: tokio::sync::Semaphore::new(1),
@@ -207,7 +207,7 @@ impl Replication {
             durability: AtomicU8::new(Durability::default() as u8),
             has_durabilities: AtomicBool::new(false),
             watches_all: AtomicBool::new(false),
-            ordered,
+            linearizable,
         };
         replication.take_part(&topology, is_back);
         replication.lead(&replication.routes());
@@ -229,7 +229,7 @@ impl Replication {
                 let mut partition = store.lock(partition);
                 // Where changes have one order, the leader decides about time (R14).
                 if !partition.merged().is_empty() {
-                    partition.show(Half::Merging);
+                    partition.show(ConsistencyMode::Eventual);
                     partition.clock().observe(Version::new(life_ms, 0));
                 }
             }
@@ -241,24 +241,25 @@ impl Replication {
         let Some(member) = topology.members.get(&self.peers.own().id) else {
             return;
         };
-        let is_renewed = self.is_clustered() && self.actor() != Some(member.actor);
+        let is_renewed = self.is_clustered() && self.incarnation() != Some(member.incarnation);
         if is_renewed {
-            // Followers acknowledge the new actor's stream without following the terms of the old one (R5). So those end
-            // before that stream can open, and the store's actor keeps further ones from beginning.
-            self.engine.store().set_actor(member.actor);
+            // Followers acknowledge the new incarnation's stream without following the terms of the old one (R5). So those end
+            // before that stream can open, and the store's incarnation keeps further ones from beginning.
+            self.engine.store().set_incarnation(member.incarnation);
             self.give_up_all();
         }
-        self.actor.store(member.actor.0, Ordering::Release);
+        self.incarnation
+            .store(member.incarnation.0, Ordering::Release);
         if is_back && topology.members.len() == 1 {
             self.engine.go_alone();
         }
         if is_renewed || topology.members.len() > 1 && !self.is_clustered() {
-            self.engine.store().set_actor(member.actor);
-            self.engine.set_ordered(is_back);
+            self.engine.store().set_incarnation(member.incarnation);
+            self.engine.begin_linearizable(is_back);
             // Without these records, all copies count as short.
             self.engine.log().request_sync();
             self.clustered.store(true, Ordering::Release);
-            tracing::info!(actor = %member.actor, "this node is now part of a multi-node cluster");
+            tracing::info!(incarnation = %member.incarnation, "this node is now part of a multi-node cluster");
         }
     }
 
@@ -286,7 +287,7 @@ impl Replication {
         self.engine.log().set_tolerance(tolerance);
         self.transport
             .set_round_trip_ms(config.cluster_round_trip_ms);
-        self.ordered.configured();
+        self.linearizable.configured();
         self.engine.track_written_keys(self.may_commit_late());
     }
 
@@ -355,10 +356,10 @@ impl Replication {
     }
 
     /// The tie-break of this node's versions, once it has one.
-    pub fn actor(&self) -> Option<Actor> {
-        match self.actor.load(Ordering::Acquire) {
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        match self.incarnation.load(Ordering::Acquire) {
             0 => None,
-            actor => Some(Actor(actor)),
+            incarnation => Some(Incarnation(incarnation)),
         }
     }
 
@@ -393,7 +394,7 @@ impl Replication {
         self.adjust_log();
         self.epoch.send_modify(|reached| *reached = epoch);
         self.transport.activity().note_work();
-        self.ordered.look();
+        self.linearizable.look();
         let others = topology
             .members
             .iter()
@@ -418,11 +419,11 @@ impl Replication {
             streams.push(id);
             peer.set_link(self.transport.link(id));
             let (replication, to) = (self.clone(), peer.clone());
-            self.transport.spawn(lasting("log-stream", move || {
+            self.transport.spawn(supervised("log-stream", move || {
                 linearizable::send_log(replication.clone(), to.clone())
             }));
             let replication = self.clone();
-            self.transport.spawn(lasting("merging-stream", move || {
+            self.transport.spawn(supervised("merging-stream", move || {
                 eventual::send_log(replication.clone(), peer.clone())
             }));
         }
@@ -462,7 +463,7 @@ impl Replication {
         // Who counts as live has changed.
         self.peers.look();
         self.waiters.marks_moved();
-        self.ordered.look();
+        self.linearizable.look();
     }
 
     /// A frame from a node that connected to this one.
@@ -494,10 +495,10 @@ impl Replication {
             },
             (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),
             (Service::Changes, _) => self
-                .ordered
+                .linearizable
                 .followers
                 .pass::<linearizable::Follower>(self, message),
-            _ => self.received_for_merging(message),
+            _ => self.received_for_eventual(message),
         }
     }
 
@@ -513,12 +514,12 @@ impl Replication {
                     self.read_index_requested(&peer, rest)
                 }
                 [linearizable::early_replies::RECEIPT, rest @ ..] => {
-                    peer.ordered.replies.take_receipt(rest)
+                    peer.linearizable.replies.take_receipt(rest)
                 }
                 _ => self.lease_message(from, None, body),
             },
             Service::Execute => peer.heard_of_late(),
-            _ => self.pushed_for_merging(&peer, service, body),
+            _ => self.pushed_for_eventual(&peer, service, body),
         }
     }
 }

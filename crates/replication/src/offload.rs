@@ -1,6 +1,6 @@
 //! Moves work that takes long off the thread of the links, which has to answer pings.
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_engine::Engine;
 use coterie_protocol::PartitionId;
 
@@ -17,6 +17,6 @@ impl Replication {
             return work(&self.engine);
         }
         let engine = self.engine.clone();
-        aside(move || work(&engine)).await
+        offload(move || work(&engine)).await
     }
 }

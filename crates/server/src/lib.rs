@@ -25,7 +25,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::supervision::lasting;
+use coterie_base::supervision::supervised;
 use coterie_config::Config;
 use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
@@ -100,7 +100,7 @@ impl Server {
             tracing::info!(path = name, "ready to accept connections");
             let (listener, node, workers) =
                 (Arc::new(listener), node.clone(), self.workers.clone());
-            self.acceptors.spawn(lasting("accept-unix", move || {
+            self.acceptors.spawn(supervised("accept-unix", move || {
                 let (node, workers) = (node.clone(), workers.clone());
                 listener::accept_unix(listener.clone(), name.clone(), node, workers)
             }));
@@ -132,7 +132,7 @@ impl Server {
         serve: impl Fn(TcpStream, Arrival) -> F + Clone + Send + 'static,
     ) {
         let (listener, node, workers) = (Arc::new(listener), node.clone(), self.workers.clone());
-        let accepting = lasting("accept", move || {
+        let accepting = supervised("accept", move || {
             let (node, workers) = (node.clone(), workers.clone());
             listener::accept_tcp(listener.clone(), kind, serve.clone(), node, workers)
         });

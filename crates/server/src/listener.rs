@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_config::Config;
-use coterie_config::doors::{self, Door};
+use coterie_config::listen::{self, ListenAddress};
 use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
 use socket2::{SockRef, TcpKeepalive};
@@ -39,10 +39,11 @@ pub fn bind_tcp(config: &Config, port: u16) -> Result<Vec<TcpListener>, ListenEr
     }
     for word in &config.bind {
         let listen = |address| {
-            let listener = doors::listen(address, config.tcp_backlog)?;
+            let listener = listen::listen(address, config.tcp_backlog)?;
             TcpListener::from_std(listener)
         };
-        let opened = Door::read(word, port).and_then(|door| door.open(listen));
+        let opened =
+            ListenAddress::read(word, port).and_then(|listen_address| listen_address.open(listen));
         let opened = opened.map_err(|source| ListenError {
             address: format!("{}:{port}", word.trim_start_matches('-')),
             source,

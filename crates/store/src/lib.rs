@@ -32,23 +32,23 @@ pub use containers::table::{Hashed, POSITION_BITS, position};
 use coterie_base::databases::Databases;
 use coterie_base::lock::{Mutex, MutexGuard, place};
 use coterie_base::working_memory::MemoryPool;
-use coterie_order::Term;
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Partitions, Slot};
+use coterie_consensus::Term;
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Partitions, Slot};
 pub use effect::Kind;
 pub use keyspace::Keyspace;
 pub use linearizable::operations::Known;
 pub use linearizable::past::PastChange;
 pub use locking::subpartitions::Carry;
-use locking::subpartitions::Halves;
-pub use mode::Half;
+use locking::subpartitions::Subpartitions;
+pub use mode::ConsistencyMode;
 pub use partition::Expired;
 pub use partition::Walker;
 pub use partition::departed::{Departed, Departure};
 pub use partition::departed::{Discards, Expiry, ExpiryDetail};
-pub use partition::{Aside, Garbage, Gone, Partition};
+pub use partition::{Garbage, Gone, Partition, UndoImage};
 pub use prefetch::Prefetch;
 pub use value::blocks::Fields;
-pub use value::blocks::{BlockView, Blocks, ColdShelf, ShelfCopy, Shelves};
+pub use value::blocks::{BlockView, Blocks, ColdPage, PageCopy, Pages};
 pub use value::checksum::Checksum;
 pub use value::collection::{
     Attribute, Consumer, ConsumerState, Group, GroupState, HashView, Idempotence, ListChange,
@@ -56,7 +56,7 @@ pub use value::collection::{
     SortedSetView, StreamId, StreamMark, StreamView, decode_fields, encode_fields, insert_changes,
 };
 pub use value::collection::{Field, FieldRange, Weighed};
-pub use value::collection::{Part, Shelved};
+pub use value::collection::{Paged, Part};
 pub use value::digest::BUCKETS;
 pub use value::entry::{Entry, Parts, element_effect};
 pub use value::module::ValueType;
@@ -84,11 +84,11 @@ pub struct Store {
     allocated: Account,
     /// For each partition, a time before which nothing in it expires, Unix milliseconds.
     due: Box<[AtomicU64]>,
-    /// The node's actor plus one; 0 when it is not part of a cluster.
-    actor: AtomicU32,
+    /// The node's incarnation plus one; 0 when it is not part of a cluster.
+    incarnation: AtomicU32,
     counts: Counts,
     /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
-    promised: Box<[AtomicU64]>,
+    voted_term: Box<[AtomicU64]>,
     departed: Departed,
     logs_expiry: Arc<AtomicBool>,
     cold: Arc<partition::cold::Shared>,
@@ -128,20 +128,20 @@ impl<V: View + ?Sized> View for Arc<V> {
 /// A look changes nothing, and so needs none of the accounting of a [`PartitionGuard`].
 impl View for Store {
     fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition)) {
-        let halves = self.partitions[id.index()].0.lock_nth(id.0);
-        visit(halves.get(halves.half_of(database)));
+        let subpartitions = self.partitions[id.index()].0.lock_nth(id.0);
+        visit(subpartitions.get(subpartitions.mode_of(database)));
     }
 
     fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition)) {
-        let halves = self.partitions[id.index()].0.lock_nth(id.0);
-        halves.all().for_each(visit);
+        let subpartitions = self.partitions[id.index()].0.lock_nth(id.0);
+        subpartitions.all().for_each(visit);
     }
 }
 
 #[derive(Default)]
 struct Counts {
     /// Partitions with databases that merge.
-    merging: AtomicUsize,
+    eventual: AtomicUsize,
     /// Times that a copy has changed its state or the term of its position.
     transitions: AtomicU64,
 }
@@ -151,7 +151,7 @@ const LEADS: u64 = 1 << 63;
 
 /// A lock that shares no cache line with its neighbours.
 #[repr(align(128))]
-struct Padded(Mutex<Halves, { place::PARTITION }>);
+struct Padded(Mutex<Subpartitions, { place::PARTITION }>);
 
 /// Counter of the memory that a store uses. Clones share the counter.
 #[derive(Clone, Default, Debug)]
@@ -172,10 +172,10 @@ impl Account {
 /// A locked partition, of which it shows one half. Unlocking it updates the store's memory account, the partition's next
 /// expiry and the queue of expired keys.
 pub struct PartitionGuard<'a> {
-    halves: MutexGuard<'a, Halves>,
-    half: Half,
+    subpartitions: MutexGuard<'a, Subpartitions>,
+    mode: ConsistencyMode,
     counts: &'a Counts,
-    promised: &'a AtomicU64,
+    voted_term: &'a AtomicU64,
     databases: u32,
     allocated: &'a Account,
     due: &'a AtomicU64,
@@ -197,12 +197,23 @@ impl Store {
         let partitions = layout
             .iter()
             .map(|id| {
-                let mut halves = Halves::new(id, seed);
-                halves.get_mut(Half::Ordered).cold.shared = cold.clone();
-                halves.get_mut(Half::Ordered).observers.unlogged.is_wanted = logs_expiry.clone();
-                halves.get_mut(Half::Ordered).large_replies = large_replies.clone();
-                halves.get_mut(Half::Ordered).working_memory = working_memory.clone();
-                Padded(Mutex::new(halves))
+                let mut subpartitions = Subpartitions::new(id, seed);
+                subpartitions
+                    .get_mut(ConsistencyMode::Linearizable)
+                    .cold
+                    .shared = cold.clone();
+                subpartitions
+                    .get_mut(ConsistencyMode::Linearizable)
+                    .observers
+                    .unlogged
+                    .is_wanted = logs_expiry.clone();
+                subpartitions
+                    .get_mut(ConsistencyMode::Linearizable)
+                    .large_replies = large_replies.clone();
+                subpartitions
+                    .get_mut(ConsistencyMode::Linearizable)
+                    .working_memory = working_memory.clone();
+                Padded(Mutex::new(subpartitions))
             })
             .collect();
         Store {
@@ -213,9 +224,9 @@ impl Store {
             seed: AtomicU64::new(seed),
             allocated: Account::default(),
             due: layout.iter().map(|_| AtomicU64::new(u64::MAX)).collect(),
-            actor: AtomicU32::new(0),
+            incarnation: AtomicU32::new(0),
             counts: Counts::default(),
-            promised: layout.iter().map(|_| AtomicU64::new(0)).collect(),
+            voted_term: layout.iter().map(|_| AtomicU64::new(0)).collect(),
             departed: Departed::new(layout.count()),
             logs_expiry,
             large_replies,
@@ -256,9 +267,9 @@ impl Store {
         self.ids().for_each(|id| {
             let mut partition = self.lock(id);
             partition
-                .halves
+                .subpartitions
                 .all_mut()
-                .for_each(|half| half.reseed(seed));
+                .for_each(|subpartition| subpartition.reseed(seed));
         });
     }
 
@@ -289,17 +300,17 @@ impl Store {
     fn guard<'a>(
         &'a self,
         id: PartitionId,
-        mut halves: MutexGuard<'a, Halves>,
+        mut subpartitions: MutexGuard<'a, Subpartitions>,
     ) -> PartitionGuard<'a> {
         let noted = self.departed.noted();
         // Unlike `for`, this compiles to no loop.
-        (halves.all_mut()).for_each(|half| half.observers.noted = noted);
-        let before = measure(&halves);
+        (subpartitions.all_mut()).for_each(|mode| mode.observers.noted = noted);
+        let before = measure(&subpartitions);
         PartitionGuard {
-            halves,
-            half: Half::Ordered,
+            subpartitions,
+            mode: ConsistencyMode::Linearizable,
             counts: &self.counts,
-            promised: &self.promised[usize::from(id.0)],
+            voted_term: &self.voted_term[usize::from(id.0)],
             databases: self.databases,
             allocated: &self.allocated,
             due: &self.due[usize::from(id.0)],
@@ -310,9 +321,9 @@ impl Store {
     }
 
     /// Locks a partition, and shows the half whose replicas merge.
-    pub fn lock_merging(&self, id: PartitionId) -> PartitionGuard<'_> {
+    pub fn lock_eventual(&self, id: PartitionId) -> PartitionGuard<'_> {
         let mut partition = self.lock(id);
-        partition.show(Half::Merging);
+        partition.show(ConsistencyMode::Eventual);
         partition
     }
 
@@ -320,21 +331,24 @@ impl Store {
     #[inline]
     pub fn lock_for(&self, id: PartitionId, database: DatabaseId) -> PartitionGuard<'_> {
         let mut partition = self.lock(id);
-        partition.show(partition.half_of(database));
+        partition.show(partition.mode_of(database));
         partition
     }
 
     /// Returns the number of partitions in which replicas merge any database.
-    pub fn merging_partitions(&self) -> u64 {
-        self.counts.merging.load(Ordering::Acquire) as u64
+    pub fn eventual_partitions(&self) -> u64 {
+        self.counts.eventual.load(Ordering::Acquire) as u64
     }
 
     /// Returns the highest term that a partition's copy has promised, and whether this node leads it. Does not lock the
     /// partition, which a script may hold for long.
     #[inline]
-    pub fn promised(&self, id: PartitionId) -> (Term, bool) {
-        let promised = self.promised[usize::from(id.0)].load(Ordering::Acquire);
-        (Term::from_bits(promised & !LEADS), promised & LEADS != 0)
+    pub fn voted_term(&self, id: PartitionId) -> (Term, bool) {
+        let voted_term = self.voted_term[usize::from(id.0)].load(Ordering::Acquire);
+        (
+            Term::from_bits(voted_term & !LEADS),
+            voted_term & LEADS != 0,
+        )
     }
 
     /// Returns a number that grows whenever a copy changes its state, or the term of its position.
@@ -345,8 +359,8 @@ impl Store {
 
     /// Whether replicas merge any database.
     #[inline]
-    pub fn is_merging(&self) -> bool {
-        self.counts.merging.load(Ordering::Acquire) > 0
+    pub fn has_eventual_databases(&self) -> bool {
+        self.counts.eventual.load(Ordering::Acquire) > 0
     }
 
     /// Returns a time before which nothing in a partition expires, Unix milliseconds. Does not lock the partition.
@@ -354,22 +368,23 @@ impl Store {
         self.due[usize::from(id.0)].load(Ordering::Relaxed)
     }
 
-    /// Returns the actor that stamps the changes coordinated by this node; `None` if the node is not part of a cluster.
-    pub fn actor(&self) -> Option<Actor> {
-        let number = self.actor.load(Ordering::Acquire).checked_sub(1)?;
-        Some(Actor(number as u16))
+    /// Returns the incarnation that stamps the changes coordinated by this node; `None` if the node is not part of a cluster.
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        let number = self.incarnation.load(Ordering::Acquire).checked_sub(1)?;
+        Some(Incarnation(number as u16))
     }
 
-    /// Sets the actor that stamps changes of databases whose replicas merge.
-    pub fn set_actor(&self, actor: Actor) {
-        self.actor.store(u32::from(actor.0) + 1, Ordering::Release);
+    /// Sets the incarnation that stamps changes of databases whose replicas merge.
+    pub fn set_incarnation(&self, incarnation: Incarnation) {
+        self.incarnation
+            .store(u32::from(incarnation.0) + 1, Ordering::Release);
     }
 
     /// Makes the node a replica that merges all databases, or a standalone one with `None`. For tests.
-    pub fn set_replicated(&self, actor: Option<Actor>) {
-        let number = actor.map_or(0, |actor| u32::from(actor.0) + 1);
-        self.actor.store(number, Ordering::Release);
-        let all = actor.map_or(0, |_| self.databases);
+    pub fn set_eventually_consistent(&self, incarnation: Option<Incarnation>) {
+        let number = incarnation.map_or(0, |incarnation| u32::from(incarnation.0) + 1);
+        self.incarnation.store(number, Ordering::Release);
+        let all = incarnation.map_or(0, |_| self.databases);
         for id in self.ids() {
             let mut partition = self.lock(id);
             partition.change_over(Databases::first(all), Carry::AsWritten);
@@ -379,7 +394,7 @@ impl Store {
     /// Whether there is any key.
     pub fn has_keys(&self) -> bool {
         self.ids()
-            .any(|id| self.lock(id).halves.all().any(Partition::has_keys))
+            .any(|id| self.lock(id).subpartitions.all().any(Partition::has_keys))
     }
 
     /// Numbers of all partitions.
@@ -418,17 +433,22 @@ impl Store {
 
 /// Returns the bytes of a partition that count as data, and its next expiry. Only differences are used, so the bytes may wrap.
 #[inline(always)]
-fn measure(halves: &Halves) -> (usize, u64) {
+fn measure(subpartitions: &Subpartitions) -> (usize, u64) {
     let first = (
-        halves.get(Half::Ordered).replaced_bytes.wrapping_neg(),
+        subpartitions
+            .get(ConsistencyMode::Linearizable)
+            .replaced_bytes
+            .wrapping_neg(),
         u64::MAX,
     );
-    halves.all().fold(first, |(bytes, due_at), half| {
-        (
-            bytes.wrapping_add(half.allocated_bytes()),
-            due_at.min(half.due_at()),
-        )
-    })
+    subpartitions
+        .all()
+        .fold(first, |(bytes, due_at), subpartition| {
+            (
+                bytes.wrapping_add(subpartition.allocated_bytes()),
+                due_at.min(subpartition.due_at()),
+            )
+        })
 }
 
 #[cfg(test)]

@@ -2,10 +2,10 @@
 
 /// Half of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub enum Half {
+pub enum ConsistencyMode {
     /// Databases whose changes have one order, which is all of them on a single node.
     #[default]
-    Ordered,
+    Linearizable,
     /// Databases whose replicas merge.
-    Merging,
+    Eventual,
 }

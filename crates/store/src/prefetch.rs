@@ -193,7 +193,7 @@ impl Store {
             burst.add(match probable_entry(keys, same) {
                 Some(entry) => entry.start(),
                 // The key may be about to be created.
-                None => partition.births_address(same[0].place.1, same[0].hash),
+                None => partition.creations_address(same[0].place.1, same[0].hash),
             });
         });
         if targets.iter().any(|target| target.element.is_some()) {
@@ -221,8 +221,8 @@ impl Store {
         read: impl FnOnce(&Partition, &Keyspace) -> R,
     ) -> Option<R> {
         let (id, database) = target.place;
-        let halves = self.partitions.get(id.index())?.0.try_lock()?;
-        let partition = halves.get(halves.half_of(database));
+        let subpartitions = self.partitions.get(id.index())?.0.try_lock()?;
+        let partition = subpartitions.get(subpartitions.mode_of(database));
         Some(read(partition, partition.keyspace(database)?))
     }
 

@@ -6,7 +6,7 @@
 //! | what | fields |
 //! | --- | --- |
 //! | head | epoch `u64`, time of sending in Unix milliseconds `u64`, database `u16`, flags `u8` (1 RESP3, 2 reads update access times, 4 local reads, 8 an operation follows, 16 rights follow, 32 may be passed on, 64 a [batch](super::batch) follows instead of a request), read level `u8`, write level `u8`, partitions `bytes` (a bit each; empty for no restriction), optional operation, optional rights `bytes` |
-//! | operation | actor of the origin `u16`, number `u64`, settled `u64`, number of those given up `u8`, for each its number `u64` and 12 zeros; earlier versions tell here which nodes were asked before (20 bytes each) |
+//! | operation | incarnation of the origin `u16`, number `u64`, settled `u64`, number of those given up `u8`, for each its number `u64` and 12 zeros; earlier versions tell here which nodes were asked before (20 bytes each) |
 //! | request | number of arguments `u32`, arguments `bytes` |
 //!
 //! A level is 0 for the database's policy, 254 for a majority, 255 for all, otherwise a number of replicas.
@@ -15,7 +15,7 @@
 //! the cluster: a number of words `u16`, then each word `u64`, a bit for each database. Earlier versions ignore them.
 
 use super::Fields;
-use crate::{Actor, DatabaseId, Epoch, Quorum};
+use crate::{DatabaseId, Epoch, Incarnation, Quorum};
 
 /// Error for a body that is truncated or malformed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -55,7 +55,7 @@ pub struct ExecuteHead {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Operation {
     /// Node that answers the client.
-    pub origin: Actor,
+    pub origin: Incarnation,
     /// Number of the write: unique for the origin, and increasing.
     pub number: u64,
     /// Watermark: the origin has the replies to all operations with smaller numbers, so that they can be forgotten.
@@ -143,7 +143,7 @@ pub(super) fn put_operation(operation: &Operation, out: &mut Vec<u8>) {
 }
 
 pub(super) fn take_operation(fields: &mut Fields<'_>) -> Option<Operation> {
-    let origin = Actor(fields.u16()?);
+    let origin = Incarnation(fields.u16()?);
     let (number, settled) = (fields.u64()?, fields.u64()?);
     let mut given_up = Vec::new();
     for _ in 0..fields.u8()? {
@@ -254,7 +254,7 @@ pub(super) mod tests {
         let given_up = prop::collection::vec(any::<u64>(), 0..3);
         (any::<(u16, u64, u64)>(), given_up).prop_map(|((origin, number, settled), given_up)| {
             Operation {
-                origin: Actor(origin),
+                origin: Incarnation(origin),
                 number,
                 settled,
                 given_up,

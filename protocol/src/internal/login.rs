@@ -135,12 +135,14 @@ mod tests {
     use super::super::execute::ExecuteHead;
     use super::super::request_id::tags;
     use super::*;
-    use crate::{Actor, OwnedRequest};
+    use crate::{Incarnation, OwnedRequest};
 
     #[test]
     fn a_block_proves_only_its_own_ids_for_its_own_user() {
         let secret = Secret::new("0123456789abcdef");
-        let id = |actor, number, settled| RequestId::new(Actor(actor), number, settled);
+        let id = |incarnation, number, settled| {
+            RequestId::new(Incarnation(incarnation), number, settled)
+        };
         let block = SignedBlock::new(id(1, 9, 7), b"alice", &secret).unwrap();
         assert!(block.is_for(b"alice", &secret) && !block.is_for(b"bob", &secret));
         assert!(!block.is_for(b"alice", &Secret::new("fedcba9876543210")));
@@ -172,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_large_call_has_one_request() {
-        let id = Some(RequestId::new(Actor(1), 1, 1));
+        let id = Some(RequestId::new(Incarnation(1), 1, 1));
         let mut call = begin_execute(&ExecuteHead::default());
         add_request(
             OwnedRequest::new(&[vec![0_u8; PIPELINE_BYTES_MAX]]).request(),

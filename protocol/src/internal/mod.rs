@@ -49,7 +49,7 @@ pub mod pubsub;
 pub mod refusal;
 pub mod request_id;
 mod secret;
-pub mod unit;
+pub mod transaction;
 
 pub use capability::Capability;
 pub use frame::{Frame, FrameError, Kind, Scan};

@@ -12,14 +12,14 @@
 
 use super::Fields;
 use super::execute::Malformed;
-use crate::{Actor, DatabaseId};
+use crate::{DatabaseId, Incarnation};
 
 const ISSUE: u8 = 3;
 const TAGGED: u8 = 4;
 
 /// Number of ids that a node issues at once.
 pub const BLOCK: u64 = 512;
-/// The bit that turns the actor of a node into the origin of the ids that it issues. No node's actor has it.
+/// The bit that turns the incarnation of a node into the origin of the ids that it issues. No node's incarnation has it.
 pub const CLIENT_ORIGIN: u16 = 1 << 15;
 /// Error for a request whose id can't be recorded, or is too old. It may be sent without one if it was not sent before.
 pub const NO_ID: &str = "NOID This request can't be deduplicated, and was not executed";
@@ -27,8 +27,8 @@ pub const NO_ID: &str = "NOID This request can't be deduplicated, and was not ex
 /// Identity of a native client's write, unique in its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestId {
-    /// The issuing node's actor, with [`CLIENT_ORIGIN`].
-    pub origin: Actor,
+    /// The issuing node's incarnation, with [`CLIENT_ORIGIN`].
+    pub origin: Incarnation,
     /// Unique for the origin, and increasing.
     pub number: u64,
     /// Watermark: ids of the origin with smaller numbers have expired.
@@ -38,10 +38,10 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// Returns an unused id of the node with this actor.
-    pub fn new(issuer: Actor, number: u64, settled: u64) -> Self {
+    /// Returns an unused id of the node with this incarnation.
+    pub fn new(issuer: Incarnation, number: u64, settled: u64) -> Self {
         RequestId {
-            origin: Actor(issuer.0 | CLIENT_ORIGIN),
+            origin: Incarnation(issuer.0 | CLIENT_ORIGIN),
             number,
             settled,
             is_resent: false,
@@ -55,7 +55,7 @@ impl RequestId {
     }
 
     pub(super) fn take(fields: &mut Fields<'_>) -> Option<Self> {
-        let id = RequestId::new(Actor(fields.u16()?), fields.u64()?, fields.u64()?);
+        let id = RequestId::new(Incarnation(fields.u16()?), fields.u64()?, fields.u64()?);
         (id.settled <= id.number).then_some(id)
     }
 }
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn ids_round_trip_and_truncated_ones_are_refused() {
-        let id = RequestId::new(Actor(3), 9, 7);
+        let id = RequestId::new(Incarnation(3), 9, 7);
         for first in [Some(id), None] {
             assert_eq!(read_issued(&issued(first)), first);
         }

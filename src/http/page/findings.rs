@@ -88,10 +88,10 @@ fn has_restore_marker(node: &Node) -> bool {
     let home = store.partition_of(key);
     let leads = node
         .others()
-        .is_none_or(|it| it.ordered.leaders.is_ready(home));
+        .is_none_or(|it| it.linearizable.leaders.is_ready(home));
     leads
         && store.lock_briefly(home).is_some_and(|mut partition| {
-            partition.show(partition.half_of(DatabaseId::DEFAULT));
+            partition.show(partition.mode_of(DatabaseId::DEFAULT));
             !partition.lacks(key) && partition.find(DatabaseId::DEFAULT, key, 0).is_some()
         })
 }

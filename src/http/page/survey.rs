@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_cluster::doctor::{Answers, Facts};
 use coterie_cluster::transport::endpoint::released::Route;
 use coterie_cluster::transport::endpoint::{DOWN, Endpoint, EndpointError, Endpoints};
@@ -75,7 +75,7 @@ pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
 /// Gathers a report on another thread, unless too many are under way.
 async fn gather<R: Report>(node: Arc<Node>) -> Option<R> {
     let permit = GATHERING.try_acquire().ok()?;
-    let gathered = try_aside(move || {
+    let gathered = try_offload(move || {
         let _permit = permit;
         R::gather(&node)
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::{Amendment, Change, Common, Entries, ProposeError, Refusal};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_commands::agreement;
@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn put_in_force(node: &Arc<Node>, common: Arc<Common>) {
     if common.revision > node.agreed.in_force().revision {
         let node = node.clone();
-        aside(move || agreement::put_in_force(&node, common)).await;
+        offload(move || agreement::put_in_force(&node, common)).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::clock;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
 use coterie_replication::Replication;
@@ -19,7 +19,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     endpoints.serve(&EVICT_COLDER, node, |node, _, coldness| async move {
-        aside(move || node.evict_colder_than(coldness)).await;
+        offload(move || node.evict_colder_than(coldness)).await;
         Some(())
     });
 }
@@ -28,9 +28,9 @@ pub(super) async fn share_coldness(node: Arc<Node>, replication: Arc<Replication
     let store = node.engine.store();
     loop {
         clock::next_tick(INTERVAL).await;
-        let leads_all = || store.ids().all(|id| store.promised(id).1);
+        let leads_all = || store.ids().all(|id| store.voted_term(id).1);
         if let Some(coldness) = node.engine.take_evicted_coldness()
-            && (store.is_merging() || !leads_all())
+            && (store.has_eventual_databases() || !leads_all())
         {
             let peers = Vec::from_iter(replication.peers.all().iter().skip(1).map(|it| it.id));
             let ask = |id| EVICT_COLDER.ask(&replication.transport, id, &coldness, ANSWER_WITHIN);

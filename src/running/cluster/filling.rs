@@ -114,7 +114,7 @@ impl ClusterNode {
     fn lag_without_leaders(&self, partition: PartitionId) -> Option<Lag> {
         let (topology, store) = (self.topology.current(), self.replication.engine.store());
         let mut policies = topology.policies.values().chain([&topology.default_policy]);
-        if !policies.all(|it| it.merges()) || store.merging_partitions() == 0 {
+        if !policies.all(|it| it.merges()) || store.eventual_partitions() == 0 {
             return None;
         }
         let replicas = &topology.placement(partition).replicas;

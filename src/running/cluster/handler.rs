@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::bootstrap::Bootstrap;
 use coterie_cluster::topology::{
     BoxFuture, Channel, JoinError, RaftTransport, TransportError, encode_answer,
@@ -198,7 +198,7 @@ impl Handler for Dispatch {
 async fn admit(cluster: &ClusterNode, protocol: u16, request: &[u8]) -> Vec<u8> {
     // The directory has the cluster version already while that is being agreed.
     let node = cluster.node();
-    let version = aside(move || node.engine.log().format().version).await;
+    let version = offload(move || node.engine.log().format().version).await;
     if let Some(reason) = outdated(protocol, Some(version)) {
         return encode_answer(&Err(JoinError::Refused(format!("the node {reason}"))));
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::audit::{Event, Kind};
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::healing::{Blocked, Observed, Remedy, Room};
 use coterie_cluster::topology::{Amendment, Change, MemberState, Topology};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
@@ -95,7 +95,7 @@ pub(super) fn register(endpoints: &Endpoints, dispatch: &Arc<Dispatch>) {
 }
 
 async fn room_of(node: Arc<Node>) -> Room {
-    aside(move || {
+    offload(move || {
         let fullness = node.fullness();
         Room {
             used_bytes: fullness.used_bytes,
@@ -133,7 +133,7 @@ impl ClusterNode {
         }
         let topology = topology.clone();
         // Planning takes milliseconds in a large cluster.
-        aside(move || topology.remedy(&observed)).await
+        offload(move || topology.remedy(&observed)).await
     }
 
     async fn ask_report(&self, id: NodeId) -> Option<(Room, bool)> {

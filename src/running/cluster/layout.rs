@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::{JoinError, layout};
 use coterie_config::Layout;
 use coterie_executor::cluster::{ClusterView, masters};
@@ -91,7 +91,7 @@ pub(super) async fn log_changes(upkeep: Upkeep) {
 pub(super) async fn remember_slots(upkeep: Upkeep) {
     upkeep.replication.joined().await;
     let (node, mut members) = (upkeep.cluster.node(), upkeep.membership.watch());
-    let mut leaders = upkeep.replication.ordered.leaders.watch();
+    let mut leaders = upkeep.replication.linearizable.leaders.watch();
     let mut ticks = coterie_base::clock::ticks(NOTE_SLOTS_EVERY);
     loop {
         tokio::select! {
@@ -101,7 +101,7 @@ pub(super) async fn remember_slots(upkeep: Upkeep) {
         }
         if masters::is_one_of_masters(&node) {
             let (view, node) = (ClusterView::of(&node), node.clone());
-            aside(move || masters::note_share(&node, &view)).await;
+            offload(move || masters::note_share(&node, &view)).await;
         }
     }
 }

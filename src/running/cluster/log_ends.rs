@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::{Endpoint, EndpointError, Endpoints, encode};
 use coterie_disk::wal::{LogOffset, Loss};
 use coterie_executor::node::Node;
@@ -111,7 +111,7 @@ pub(super) async fn consult(upkeep: Upkeep) {
 async fn start_over(node: &Node) {
     const REASON: &str = "another node knows that this node's write-ahead log had gone further, so the data directory is from an older snapshot";
     let log = node.engine.log().clone();
-    match aside(move || log.note_rollback()).await {
+    match offload(move || log.note_rollback()).await {
         Ok(()) if node.restart() => tracing::warn!("{REASON}: restarting to fetch the data again"),
         Ok(()) => node.fail(format!("{REASON}. The next start fetches the data again")),
         Err(error) => node.fail(format!("{REASON}, and that can't be recorded: {error}")),
@@ -149,7 +149,7 @@ pub(super) async fn store(upkeep: Upkeep) {
         let (topology, mut known) = (upkeep.topology.current(), ends.known.lock().clone());
         known.retain(|id, _| topology.members.contains_key(id));
         let path = file(&node);
-        if let Err(error) = aside(move || overwrite(&path, &encode(&known))).await {
+        if let Err(error) = offload(move || overwrite(&path, &encode(&known))).await {
             tracing::debug!(%error, "can't save how far the logs of the other nodes go");
         }
         sleep(REPORTED_EVERY).await;

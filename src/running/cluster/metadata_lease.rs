@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coterie_base::clock::{self, now_ns};
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::Common;
 use coterie_cluster::transport::Link;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
@@ -65,7 +65,7 @@ pub(super) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
         Some(cluster.latest_common().revision)
     });
     endpoints.serve(&ENTRIES, cluster, |cluster, _, ()| {
-        aside(move || Some(Common::clone(&cluster.latest_common())))
+        offload(move || Some(Common::clone(&cluster.latest_common())))
     });
 }
 

@@ -46,7 +46,7 @@ pub(super) use recovery::{intact_without_this_node, is_recovering};
 pub(super) use secrets::read as read_secrets;
 pub use start::{ClusterError, known_seed, start};
 pub(super) use start::{
-    check_join, choose_first_version, internal_bind, internal_doors, is_occupied, needs_port,
+    check_join, choose_first_version, internal_addresses, internal_bind, is_occupied, needs_port,
     stored_topology, wait, with_agreed,
 };
 

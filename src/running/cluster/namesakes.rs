@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::{self, Change, Marker, ProposeError};
 use coterie_protocol::NodeId;
 
@@ -39,14 +39,14 @@ pub(super) async fn reclaim_name(upkeep: Upkeep) {
         return;
     }
     let directory = topology::directory(&cluster.node().config.load().dir);
-    if let Err(error) = aside(move || Marker::SUCCESSOR.create(&directory)).await {
+    if let Err(error) = offload(move || Marker::SUCCESSOR.create(&directory)).await {
         tracing::warn!(%error, "can't record that this node replaces another");
     }
     cluster.is_successor.store(true, Relaxed);
-    // Of two namesakes, the one with the later actor is the successor.
-    let renewal = Change::RenewActor {
+    // Of two namesakes, the one with the later incarnation is the successor.
+    let renewal = Change::RenewIncarnation {
         node,
-        from: latest.members[&node].actor,
+        from: latest.members[&node].incarnation,
     };
     while let Err(ProposeError::Unavailable(_)) = cluster.topology.propose(renewal.clone()).await {
         tokio::time::sleep(RETRY_AFTER).await;
@@ -79,7 +79,7 @@ impl ClusterNode {
         }
         let directory = topology::directory(&self.node().config.load().dir);
         self.transport.runtime().spawn(async move {
-            if let Err(error) = aside(move || Marker::SUCCESSOR.remove(&directory)).await {
+            if let Err(error) = offload(move || Marker::SUCCESSOR.remove(&directory)).await {
                 tracing::warn!(%error, "can't record that this node replaces no other");
             }
         });

@@ -19,13 +19,13 @@ impl DataPlane for Plane {
         let replication = self.0.clone();
         Box::pin(async move {
             replication.reached(since).await;
-            replication.in_step(partition).await;
+            replication.in_sync(partition).await;
             // The copy has the leader's damage, and the replica that leaves may have the only intact values.
             replication.repair_partition(partition).await;
             // After this step, nothing would empty a copy of an earlier move that a power loss brings back.
             let log = replication.engine.log();
             log.wait_until_synced(log.appended()).await;
-            if !replication.engine.is_merging(partition) {
+            if !replication.engine.has_eventual_databases(partition) {
                 return Ok(SyncSummary::default());
             }
             match replication.synchronize(partition, &from).await {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::clock;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_executor::node::Node;
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use coterie_replication::Replication;
 
-/// Asks a node for the number below which it has the replies to an actor's requests.
-const SETTLED: Endpoint<Actor, u64> = Endpoint {
+/// Asks a node for the number below which it has the replies to an incarnation's requests.
+const SETTLED: Endpoint<Incarnation, u64> = Endpoint {
     is_periodic: true,
     ..Endpoint::new("settled requests")
 };
@@ -39,7 +39,7 @@ pub(super) async fn spill(replication: Arc<Replication>) {
     let mut has_failed = false;
     while due.changed().await.is_ok() {
         let engine = replication.engine.clone();
-        let spilled = aside(move || engine.spill_replies(usize::MAX)).await;
+        let spilled = offload(move || engine.spill_replies(usize::MAX)).await;
         if let Err(error) = &spilled {
             if !has_failed {
                 tracing::warn!(%error, "can't move the replies for retried writes to disk; the oldest are dropped if they fill max-working-memory");
@@ -50,12 +50,12 @@ pub(super) async fn spill(replication: Arc<Replication>) {
     }
 }
 
-fn settled_here(replication: &Replication, origin: Actor) -> Option<u64> {
-    (replication.actor() == Some(origin)).then(|| replication.operations.settled())
+fn settled_here(replication: &Replication, origin: Incarnation) -> Option<u64> {
+    (replication.incarnation() == Some(origin)).then(|| replication.operations.settled())
 }
 
 /// Returns `None` for native clients, and for nodes that are down.
-async fn settled(replication: &Replication, origin: Actor) -> Option<u64> {
+async fn settled(replication: &Replication, origin: Incarnation) -> Option<u64> {
     if let Some(settled) = settled_here(replication, origin) {
         return Some(settled);
     }
@@ -63,7 +63,7 @@ async fn settled(replication: &Replication, origin: Actor) -> Option<u64> {
         .peers
         .all()
         .iter()
-        .find(|it| it.actor() == origin)?
+        .find(|it| it.incarnation() == origin)?
         .id;
     SETTLED
         .ask(&replication.transport, id, &origin, INTERVAL)

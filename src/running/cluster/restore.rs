@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::{self, Salvage, Soundness};
 use coterie_cluster::transport::Transport;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
@@ -35,7 +35,7 @@ pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     endpoints.serve(&FILES, node, |node, _, ()| {
         let own = own_id(node.engine.log().id());
         let directory = topology::directory(&node.config.load().dir);
-        aside(move || Some((own, Salvage::read(&directory).ok()?)))
+        offload(move || Some((own, Salvage::read(&directory).ok()?)))
     });
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::text::word;
 use coterie_cluster::transport::{Secret, Secrets};
 use coterie_config::Config;
@@ -83,7 +83,7 @@ pub(super) async fn renew(upkeep: Upkeep) {
     loop {
         tokio::time::sleep(READ_EVERY).await;
         let config = node.config.load_full();
-        let found = aside(move || read_by(&config, in_small_file)).await;
+        let found = offload(move || read_by(&config, in_small_file)).await;
         let found = found.map_err(|error| error.to_string()).and_then(check);
         // A file may be half written unless two readings agree.
         if found == previous && found != handled {

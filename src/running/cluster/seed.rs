@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coterie_config::Config;
-use coterie_config::doors::connect;
+use coterie_config::listen::connect;
 use coterie_config::tls::Failure;
 use coterie_executor::cluster::{INTERNAL_PORT_DISTANCE, internal_port};
 use coterie_executor::node::Node;

@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::offload::{aside, try_aside};
+use coterie_base::offload::{offload, try_offload};
 use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{
     self, Description, Joined, Marker, Options, Policy, RecoveryPlan, Salvage, TopologyHandle,
 };
 use coterie_cluster::transport::{self, Secrets, Transport};
 use coterie_config::Config;
-use coterie_config::doors::Door;
+use coterie_config::listen::ListenAddress;
 use coterie_config::tls::Certificates;
 use coterie_disk::wal;
 use coterie_executor::cluster::{self, REMOVED, own_id};
@@ -248,7 +248,7 @@ pub(super) fn transport_options(
     let secret = (!first.is_empty()).then_some(first);
     let anywhere = SocketAddr::from(([0; 4], port));
     let mut options = transport::Options::new(anywhere, ClusterId::default(), own, partitions);
-    options.listen = internal_doors(internal_bind(config), port, secret.is_some())?;
+    options.listen = internal_addresses(internal_bind(config), port, secret.is_some())?;
     options.source = config.bind_source_addr;
     // Room for the largest value, its key and its framing.
     let largest = usize::try_from(config.proto_max_bulk_len).unwrap_or(usize::MAX);
@@ -276,29 +276,34 @@ pub fn internal_bind(config: &Config) -> &[String] {
 
 /// Returns the addresses to listen on: those of `bind`. Without a secret, nodes only talk to nodes on the same machine,
 /// so these are loopback addresses.
-pub fn internal_doors(
+pub fn internal_addresses(
     bind: &[String],
     port: u16,
     has_secret: bool,
-) -> Result<Vec<Door>, ClusterError> {
-    let door = |word: &String| match Door::read(word, port) {
-        Ok(door) if has_secret => Ok(door),
-        Ok(door) => Ok(door.local()),
+) -> Result<Vec<ListenAddress>, ClusterError> {
+    let listen_address = |word: &String| match ListenAddress::read(word, port) {
+        Ok(listen_address) if has_secret => Ok(listen_address),
+        Ok(listen_address) => Ok(listen_address.local()),
         Err(_) => Err(ClusterError::Bind(word.clone())),
     };
-    let mut doors: Vec<Door> = Vec::new();
+    let mut listen_addresses: Vec<ListenAddress> = Vec::new();
     for word in bind {
-        let door = door(word)?;
-        if doors.iter().all(|other| other.address != door.address) {
-            doors.push(door);
+        let listen_address = listen_address(word)?;
+        if listen_addresses
+            .iter()
+            .all(|other| other.address != listen_address.address)
+        {
+            listen_addresses.push(listen_address);
         }
     }
-    Ok(doors)
+    Ok(listen_addresses)
 }
 
 /// Warns if nodes on other machines may know of this node but can't reach it.
-fn warn_if_unreachable(internal: SocketAddr, listen: &[Door]) {
-    let is_local = listen.iter().all(|door| door.address.ip().is_loopback());
+fn warn_if_unreachable(internal: SocketAddr, listen: &[ListenAddress]) {
+    let is_local = listen
+        .iter()
+        .all(|listen_address| listen_address.address.ip().is_loopback());
     if is_local && !internal.ip().is_loopback() {
         tracing::warn!(
             announced = %internal,
@@ -389,7 +394,7 @@ impl Begin {
             first_topology: members,
         };
         let own = node.clone();
-        aside(move || coterie_commands::config::edits::anticipate(&own)).await;
+        offload(move || coterie_commands::config::edits::anticipate(&own)).await;
         upkeep.start();
         if cluster.is_cluster_of_one() && !node.agreed.is_begun() {
             // Before any client can change a user in memory only. After a failure, a task repeats it.
@@ -420,9 +425,9 @@ impl Begin {
             && topology.members.len() > 1
             && topology.members.contains_key(&own)
             && Marker::LEADERS.exists(&self.directory);
-        let made = try_aside(move || {
+        let made = try_offload(move || {
             if resumes {
-                engine.resume_ordered();
+                engine.resume_linearizable();
             }
             Replication::new(own, engine, transport, topology, clock, is_back)
         });
@@ -470,7 +475,7 @@ impl Begin {
             restored.map_err(topology::StartError::from)?;
             let directory = self.directory.clone();
             // The restart reports unreadable files.
-            let stored = aside(move || stored_topology(&directory).ok()).await;
+            let stored = offload(move || stored_topology(&directory).ok()).await;
             options.timing = stretch::timing(&self.config, stored.as_ref());
             // A lone node has its version in a file, and no member that could still run the last release.
             if let Some(stored) = stored.filter(|it| it.members.len() > 1) {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
-use coterie_base::supervision::lasting;
+use coterie_base::offload::offload;
+use coterie_base::supervision::supervised;
 use coterie_cluster::membership::Membership;
 use coterie_cluster::topology::{Change, LIFE_NOTED_EVERY, Life, Topology, TopologyHandle};
 use coterie_executor::distributed;
@@ -62,7 +62,7 @@ impl Upkeep {
         self.keep("log-ends", log_ends::store);
         for (task, name) in Task::ALL {
             let replication = self.replication.clone();
-            tokio::spawn(lasting(name, move || task.run(replication.clone())));
+            tokio::spawn(supervised(name, move || task.run(replication.clone())));
         }
         self.keep("log-retention", |it| {
             background::retain_log(it.cluster.node(), it.replication)
@@ -76,7 +76,7 @@ impl Upkeep {
         self.keep("spilled-replies", |it| {
             recorded_replies::spill(it.replication)
         });
-        self.keep("actor", renew_actor);
+        self.keep("actor", renew_incarnation);
         self.keep("introduction", introduction::keep_introduced);
         self.keep("namesakes", namesakes::reclaim_name);
         self.keep("client-ports", ports::announce);
@@ -84,7 +84,7 @@ impl Upkeep {
         self.keep("secrets", secrets::renew);
         self.keep("life", keep_life);
         let cluster = self.cluster.clone();
-        let delivery = lasting("messages", move || messages::deliver(cluster.node()));
+        let delivery = supervised("messages", move || messages::deliver(cluster.node()));
         self.replication.transport.spawn(delivery);
         self.keep("detours", steer_messages);
     }
@@ -94,7 +94,7 @@ impl Upkeep {
         F: Future<Output = ()> + Send + 'static,
     {
         let upkeep = self.clone();
-        tokio::spawn(lasting(name, move || work(upkeep.clone())));
+        tokio::spawn(supervised(name, move || work(upkeep.clone())));
     }
 }
 
@@ -103,7 +103,7 @@ impl Upkeep {
 pub(super) async fn set_topology(replication: &Arc<Replication>, topology: Arc<Topology>) {
     let replication = replication.clone();
     let runtime = tokio::runtime::Handle::current();
-    aside(move || {
+    offload(move || {
         let _context = runtime.enter();
         replication.set_topology(topology);
     })
@@ -185,17 +185,17 @@ async fn keep_life(upkeep: Upkeep) {
     }
 }
 
-/// Gives the node a new actor if it lost the end of its log in a power loss. Other nodes know the lost records by
+/// Gives the node a new incarnation if it lost the end of its log in a power loss. Other nodes know the lost records by
 /// offsets that would otherwise be used twice.
-async fn renew_actor(upkeep: Upkeep) {
+async fn renew_incarnation(upkeep: Upkeep) {
     let replication = upkeep.replication;
     loop {
         replication.log_lost.notified().await;
-        let Some(from) = replication.actor() else {
+        let Some(from) = replication.incarnation() else {
             continue;
         };
         let node = upkeep.cluster.own;
-        let change = Change::RenewActor { node, from };
+        let change = Change::RenewIncarnation { node, from };
         match upkeep.topology.propose(change).await {
             Ok(epoch) => {
                 tracing::warn!(%epoch, "the end of the write-ahead log was lost: this node continues with a new actor id")

@@ -53,7 +53,7 @@ impl cluster::Cluster for ClusterNode {
 
     fn needs_copies(&self, member: NodeId) -> bool {
         self.replication.peers.find(member).is_some_and(|peer| {
-            let mut led = self.replication.ordered.leaders.led();
+            let mut led = self.replication.linearizable.leaders.led();
             !peer.lacks.is_empty() && led.any(|partition| peer.lacks.has(partition))
         })
     }

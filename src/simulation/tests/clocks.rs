@@ -2,10 +2,12 @@
 
 use coterie_base::test_hooks::unit_tests::quick_or_full;
 
-use super::{Flaw, Layouts, SEEDS, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
+use super::{
+    InjectedBug, Layouts, SEEDS, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep,
+};
 
-fn wrong_clocks(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn wrong_clocks(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let layouts = Layouts::choose();
         World::with_layouts(layouts, SHORTEST_TIMEOUT).run_wrong_clocks(layouts)
     })

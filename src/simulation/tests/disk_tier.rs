@@ -1,6 +1,8 @@
 //! Values on disk change no guarantee, and damaged ones are repaired.
 
-use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, World, one_of, seeds, simulate, sweep};
+use super::{
+    InjectedBug, Layouts, SHORTEST_TIMEOUT, Verdict, World, one_of, seeds, simulate, sweep,
+};
 
 fn three_with_tier(seed: u64, latency: u64) -> World {
     let world = World::of(3, 2, latency, SHORTEST_TIMEOUT).with_tier(3);
@@ -11,8 +13,8 @@ fn three_with_tier(seed: u64, latency: u64) -> World {
     }
 }
 
-fn cold(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || {
+fn cold(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || {
         let (layouts, machines) = (Layouts::choose(), one_of(&[2, 5, 5]));
         match seed % 7 {
             0 => three_with_tier(seed, 1).run_rewind(),
@@ -25,8 +27,8 @@ fn cold(seed: u64, flaw: Option<Flaw>) -> Verdict {
     })
 }
 
-fn damaged(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || three_with_tier(seed, 8).run_damage())
+fn damaged(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || three_with_tier(seed, 8).run_damage())
 }
 
 #[test]
@@ -47,7 +49,8 @@ fn an_expired_key_makes_no_difference_between_replicas() {
 
 #[test]
 fn a_repair_needs_the_changes_since_its_snapshot() {
-    let wrong = (0..20).find_map(|seed| damaged(seed, Some(Flaw::RepairsWithoutReplay)).err());
+    let wrong =
+        (0..20).find_map(|seed| damaged(seed, Some(InjectedBug::RepairsWithoutReplay)).err());
     assert!(
         wrong
             .as_ref()
@@ -59,7 +62,7 @@ fn a_repair_needs_the_changes_since_its_snapshot() {
 }
 
 #[test]
-fn a_diverged_list_is_copied_by_shelf() {
+fn a_diverged_list_is_copied_by_page() {
     let verdict = simulate(0, None, || three_with_tier(0, 1).run_rewind_of_long_list());
     assert_eq!(verdict.err(), None);
 }

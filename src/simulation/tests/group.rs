@@ -1,7 +1,8 @@
 //! A group keeps its transactions whole, unless one of its rules is broken.
 
 use super::{
-    Flaw, SHORTEST_TIMEOUT, Verdict, WAITS, World, few_seeds, is_found_by, simulate, three_nodes,
+    InjectedBug, SHORTEST_TIMEOUT, Verdict, WAITS, World, few_seeds, is_found_by, simulate,
+    three_nodes,
 };
 use crate::simulation::world::group::Partial;
 
@@ -9,16 +10,16 @@ fn group() -> World {
     three_nodes(SHORTEST_TIMEOUT).in_single_layout()
 }
 
-fn partial_replica(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || {
+fn partial_replica(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || {
         group().run_partial_replica(
             [Partial::Forgets, Partial::Runs, Partial::Restarts][seed as usize % 3],
         )
     })
 }
 
-fn torn_tail(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || group().run_torn_tail())
+fn torn_tail(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || group().run_torn_tail())
 }
 
 #[test]
@@ -42,11 +43,11 @@ fn partial_replicas_and_torn_logs_do_no_harm() {
 
 #[test]
 fn two_nodes_elect_a_leader_whenever_the_third_is_lost_while_they_catch_up() {
-    let run = |after, flaw| simulate(after, flaw, move || group().run_second_failure(after));
+    let run = |after, bug| simulate(after, bug, move || group().run_second_failure(after));
     for after in 0..20 {
         assert_eq!(run(after, None).err(), None, "after {after} ms");
     }
-    let wrong = (0..20).find_map(|after| run(after, Some(Flaw::JoinsInPart)).err());
+    let wrong = (0..20).find_map(|after| run(after, Some(InjectedBug::JoinsInPart)).err());
     assert!(wrong.expect("the bug shows").starts_with("stuck"));
 }
 
@@ -59,32 +60,42 @@ fn a_stalled_election_is_noticed() {
 }
 
 #[test]
-fn planted_logs_sections_apart() {
-    is_found_by(torn_tail, Flaw::LogsSectionsApart, 0, &["torn"]);
+fn injected_logs_sections_apart() {
+    is_found_by(torn_tail, InjectedBug::LogsSectionsApart, 0, &["torn"]);
 }
 
 #[test]
-fn planted_elects_partitions_apart() {
-    is_found_by(partial_replica, Flaw::ElectsPartitionsApart, 0, &["torn"]);
-}
-
-#[test]
-fn planted_partial_replica_leads() {
-    is_found_by(partial_replica, Flaw::PartialReplicaLeads, 0, &["partial"]);
-}
-
-#[test]
-fn planted_counts_partial_replica() {
+fn injected_elects_partitions_apart() {
     is_found_by(
         partial_replica,
-        Flaw::CountsPartialReplica,
+        InjectedBug::ElectsPartitionsApart,
+        0,
+        &["torn"],
+    );
+}
+
+#[test]
+fn injected_partial_replica_leads() {
+    is_found_by(
+        partial_replica,
+        InjectedBug::PartialReplicaLeads,
+        0,
+        &["partial"],
+    );
+}
+
+#[test]
+fn injected_counts_partial_replica() {
+    is_found_by(
+        partial_replica,
+        InjectedBug::CountsPartialReplica,
         0,
         &["miscounted"],
     );
 }
 
 #[test]
-fn planted_dissolves_by_topology() {
-    let run = |seed, flaw| simulate(seed, flaw, || group().run_leaderless_layout_change());
-    is_found_by(run, Flaw::DissolvesByTopology, 0, &["torn"]);
+fn injected_dissolves_by_topology() {
+    let run = |seed, bug| simulate(seed, bug, || group().run_leaderless_layout_change());
+    is_found_by(run, InjectedBug::DissolvesByTopology, 0, &["torn"]);
 }

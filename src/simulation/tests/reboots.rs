@@ -4,7 +4,7 @@ use coterie_config::Durability::{self, Always, Everysec};
 use coterie_config::Layout;
 
 use super::{
-    Fault, Flaw, SEEDS, SHORTEST_TIMEOUT, Verdict, World, is_found_by, quick_or_full, seeds,
+    Fault, InjectedBug, SEEDS, SHORTEST_TIMEOUT, Verdict, World, is_found_by, quick_or_full, seeds,
     simulate, sweep, three_nodes,
 };
 
@@ -14,17 +14,17 @@ fn group(durability: Durability) -> World {
         .in_single_layout()
 }
 
-fn late_leader(seed: u64, flaw: Option<Flaw>) -> Verdict {
+fn late_leader(seed: u64, bug: Option<InjectedBug>) -> Verdict {
     let first = [Fault::IdlePowerLoss, Fault::Reboot][seed as usize % 2];
-    simulate(seed, flaw, move || {
+    simulate(seed, bug, move || {
         group(Everysec).run_late_leader(first, Fault::PowerLoss)
     })
 }
 
 #[test]
 fn random_reboots_lose_nothing() {
-    let run = |seed, flaw| {
-        simulate(seed, flaw, move || match seed % 2 {
+    let run = |seed, bug| {
+        simulate(seed, bug, move || match seed % 2 {
             0 => World::new(SHORTEST_TIMEOUT).run_reboots(),
             _ => three_nodes(SHORTEST_TIMEOUT)
                 .in_single_layout()
@@ -37,25 +37,25 @@ fn random_reboots_lose_nothing() {
 #[test]
 fn replicas_that_may_lack_writes_wait_for_the_third() {
     sweep(late_leader, seeds(2));
-    is_found_by(late_leader, Flaw::ShortMajorityElects, 0, &["lost"]);
+    is_found_by(late_leader, InjectedBug::ShortMajorityElects, 0, &["lost"]);
 }
 
 #[test]
 fn a_loss_without_a_reboot_counts_like_one_with_it() {
-    let late_leader = |seed, flaw| {
+    let late_leader = |seed, bug| {
         let loss = [Fault::CacheLoss, Fault::FailedSync][seed as usize % 2];
-        simulate(seed, flaw, move || {
+        simulate(seed, bug, move || {
             group(Everysec).run_late_leader(Fault::Stop, loss)
         })
     };
     sweep(late_leader, seeds(4));
-    is_found_by(late_leader, Flaw::HidesLostTail, 0, &["lost"]);
+    is_found_by(late_leader, InjectedBug::HidesLostTail, 0, &["lost"]);
 }
 
 #[test]
 fn random_faults_of_volumes_lose_nothing() {
-    let run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run = |seed, bug| {
+        simulate(seed, bug, || {
             World::new(SHORTEST_TIMEOUT).run_volume_faults()
         })
     };
@@ -64,31 +64,31 @@ fn random_faults_of_volumes_lose_nothing() {
 
 #[test]
 fn a_candidate_that_has_lost_its_own_vote_is_elected() {
-    let run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run = |seed, bug| {
+        simulate(seed, bug, || {
             let world = three_nodes(SHORTEST_TIMEOUT).with_durability(Always);
             world.in_layout(Layout::Sharded).run_lost_vote()
         })
     };
     sweep(run, seeds(2));
-    is_found_by(run, Flaw::HidesLostVote, 0, &["stuck"]);
+    is_found_by(run, InjectedBug::HidesLostVote, 0, &["stuck"]);
 }
 
 #[test]
 fn a_deposed_leader_overtakes_the_vote_of_a_replica_that_answers_late() {
-    let run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run = |seed, bug| {
+        simulate(seed, bug, || {
             let world = three_nodes(SHORTEST_TIMEOUT).in_layout(Layout::Sharded);
             world.run_vote_of_late_replica()
         })
     };
     sweep(run, seeds(2));
-    is_found_by(run, Flaw::ForgetsHigherTerm, 0, &["stuck"]);
+    is_found_by(run, InjectedBug::ForgetsHigherTerm, 0, &["stuck"]);
 }
 
 #[test]
 fn two_of_three_serve_if_nothing_can_be_missing() {
-    let run = |seed, flaw| {
+    let run = |seed, bug| {
         let (durability, fault, hits_leader) = [
             (Everysec, Fault::PowerLoss, false),
             (Everysec, Fault::Reboot, true),
@@ -97,7 +97,7 @@ fn two_of_three_serve_if_nothing_can_be_missing() {
             (Everysec, Fault::CacheLoss, false),
             (Always, Fault::FailedSync, true),
         ][seed as usize % 6];
-        simulate(seed, flaw, move || {
+        simulate(seed, bug, move || {
             group(durability).run_two_of_three(fault, hits_leader)
         })
     };

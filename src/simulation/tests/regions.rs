@@ -1,12 +1,12 @@
 //! A standby always has a prefix of its primary's history, and no half transaction after a promotion.
 
-use super::Layouts::{Sharded, Single};
-use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, is_found_by, seeds, simulate, sweep};
+use super::Layouts::{self, Sharded, Single};
+use super::{InjectedBug, SHORTEST_TIMEOUT, Verdict, is_found_by, seeds, simulate, sweep};
 use crate::simulation::world::regions::Regions;
 use crate::simulation::world::workload::Workload;
 
-fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn random_faults(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let [primary, standby] = [(); 2].map(|()| Workload::choose(Layouts::choose()));
         Regions::new(primary, standby, SHORTEST_TIMEOUT).run()
     })
@@ -19,23 +19,23 @@ fn steady(seed: u64) -> Regions {
     Regions::new(primary, standby, SHORTEST_TIMEOUT)
 }
 
-fn lost_nodes(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || steady(seed).run_lost_nodes())
+fn lost_nodes(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || steady(seed).run_lost_nodes())
 }
 
-fn promotion(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || steady(seed).run_takeover(false))
+fn promotion(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || steady(seed).run_takeover(false))
 }
 
-fn interrupted_batch(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn interrupted_batch(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let [primary, standby] = [Single, Sharded].map(Workload::steady);
         Regions::new(primary, standby, SHORTEST_TIMEOUT).run_interrupted_batch()
     })
 }
 
-fn switchover(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || steady(seed).run_takeover(true))
+fn switchover(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || steady(seed).run_takeover(true))
 }
 
 #[test]
@@ -89,26 +89,26 @@ fn a_seed_gives_the_same_history_twice() {
 }
 
 #[test]
-fn planted_keeps_position() {
-    is_found_by(promotion, Flaw::KeepsPosition, 0, &["diverged"]);
+fn injected_keeps_position() {
+    is_found_by(promotion, InjectedBug::KeepsPosition, 0, &["diverged"]);
 }
 
 #[test]
-fn planted_ignores_cursor() {
-    is_found_by(lost_nodes, Flaw::IgnoresCursor, 0, &["wasteful"]);
+fn injected_ignores_cursor() {
+    is_found_by(lost_nodes, InjectedBug::IgnoresCursor, 0, &["wasteful"]);
 }
 
 #[test]
-fn planted_forgets_staged() {
-    is_found_by(interrupted_batch, Flaw::ForgetsStaged, 0, &["torn"]);
+fn injected_forgets_staged() {
+    is_found_by(interrupted_batch, InjectedBug::ForgetsStaged, 0, &["torn"]);
 }
 
 #[test]
-fn planted_aborts_decided() {
-    is_found_by(promotion, Flaw::AbortsDecided, 3, &["torn"]);
+fn injected_aborts_decided() {
+    is_found_by(promotion, InjectedBug::AbortsDecided, 3, &["torn"]);
 }
 
 #[test]
-fn planted_passes_barrier_early() {
-    is_found_by(switchover, Flaw::PassesBarrierEarly, 0, &["lost"]);
+fn injected_passes_barrier_early() {
+    is_found_by(switchover, InjectedBug::PassesBarrierEarly, 0, &["lost"]);
 }

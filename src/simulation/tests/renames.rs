@@ -1,10 +1,10 @@
 //! Renames leave all replicas equal, whatever happens to the cluster.
 
-use super::{Flaw, Layouts, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
+use super::{InjectedBug, Layouts, SHORTEST_TIMEOUT, Verdict, World, seeds, simulate, sweep};
 use crate::simulation::world::workload::Workload;
 
-fn renames(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn renames(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let layouts = Layouts::choose();
         World::with_layouts(layouts, SHORTEST_TIMEOUT).run_renames(Workload::choose(layouts))
     })

@@ -1,12 +1,12 @@
 //! Partial resynchronizations succeed, unless one of their rules is broken.
 
-use super::{Fault, Flaw, SHORTEST_TIMEOUT, Verdict, World, few_seeds, simulate};
+use super::{Fault, InjectedBug, SHORTEST_TIMEOUT, Verdict, World, few_seeds, simulate};
 use crate::simulation::world::resync::Interruption;
 
 /// Returns what goes wrong in a scenario, with the layout that a seed chooses.
-fn run(seed: u64, flaw: Option<Flaw>, scenario: fn(World) -> Verdict) -> Option<String> {
+fn run(seed: u64, bug: Option<InjectedBug>, scenario: fn(World) -> Verdict) -> Option<String> {
     let world = |partitions| World::of(3, partitions, 1, SHORTEST_TIMEOUT);
-    simulate(seed, flaw, move || {
+    simulate(seed, bug, move || {
         scenario(match seed % 3 {
             0 => world(1),
             1 => world(4),
@@ -22,25 +22,25 @@ fn holds(scenario: fn(World) -> Verdict) {
     }
 }
 
-fn fails_only_with(flaw: Flaw, scenario: fn(World) -> Verdict) {
+fn fails_only_with(bug: InjectedBug, scenario: fn(World) -> Verdict) {
     holds(scenario);
-    let wrong = run(0, Some(flaw), scenario).expect("the bug shows");
+    let wrong = run(0, Some(bug), scenario).expect("the bug shows");
     assert!(wrong.starts_with("unequal"), "{wrong}");
 }
 
 #[test]
 fn followers_catch_up_across_terms_and_restarts() {
-    fails_only_with(Flaw::ReplaysOnlyCurrentTerm, World::run_catch_up);
+    fails_only_with(InjectedBug::ReplaysOnlyCurrentTerm, World::run_catch_up);
 }
 
 #[test]
 fn a_returning_leader_loses_its_uncommitted_writes() {
-    fails_only_with(Flaw::KeepsDivergedKeys, World::run_rewind);
+    fails_only_with(InjectedBug::KeepsDivergedKeys, World::run_rewind);
 }
 
 #[test]
 fn an_interrupted_resynchronization_resumes() {
-    fails_only_with(Flaw::ResumesWithoutDivergedKeys, |world| {
+    fails_only_with(InjectedBug::ResumesWithoutDivergedKeys, |world| {
         world.run_resumption(Interruption::Reconnection)
     });
     // Recovery runs on other threads, which have no injected bugs.
@@ -51,7 +51,7 @@ fn an_interrupted_resynchronization_resumes() {
 
 #[test]
 fn a_key_that_expired_only_on_a_former_leader_comes_back() {
-    fails_only_with(Flaw::IgnoresEarlyExpiry, World::run_early_expiry);
+    fails_only_with(InjectedBug::IgnoresEarlyExpiry, World::run_early_expiry);
 }
 
 fn group() -> World {
@@ -68,8 +68,8 @@ fn holds_in_a_group(scenario: fn(World) -> Verdict) {
 #[test]
 fn a_key_that_expired_only_on_a_former_leader_leaves_no_event() {
     holds_in_a_group(World::run_early_expiry_event);
-    let flaw = Some(Flaw::KeepsDivergedExpiries);
-    let verdict = simulate(0, flaw, || group().run_early_expiry_event());
+    let bug = Some(InjectedBug::KeepsDivergedExpiries);
+    let verdict = simulate(0, bug, || group().run_early_expiry_event());
     assert!(verdict.is_err_and(|it| it.starts_with("surplus")));
 }
 

@@ -4,43 +4,43 @@ use coterie_base::test_hooks::unit_tests::quick_or_full;
 use coterie_config::Layout;
 
 use super::{
-    Flaw, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate, sweep,
-    three_nodes,
+    InjectedBug, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate,
+    sweep, three_nodes,
 };
 use crate::simulation::world::regions::Regions;
 use crate::simulation::world::workload::Workload;
 
 /// Every third seed has all values on disk.
-fn random_faults(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, move || {
+fn random_faults(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, move || {
         let (layouts, tiered) = (Layouts::choose(), if seed % 3 == 2 { 5 } else { 0 });
         (World::with_layouts(layouts, SHORTEST_TIMEOUT).with_tier(tiered)).run_search(layouts)
     })
 }
 
-fn standby(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn standby(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let [primary, standby] = [(); 2].map(|()| Workload::steady(Layouts::choose()));
         Regions::new(primary, standby, SHORTEST_TIMEOUT).run_search()
     })
 }
 
-fn eventual(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn eventual(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         World::new(SHORTEST_TIMEOUT).run_eventual_search()
     })
 }
 
-fn stalled_intents(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn stalled_intents(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         three_nodes(SHORTEST_TIMEOUT)
             .in_layout(Layout::Sharded)
             .run_search_past_intents()
     })
 }
 
-fn lost_writes(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || group().run_search_of_lost_writes())
+fn lost_writes(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || group().run_search_of_lost_writes())
 }
 
 fn group() -> World {
@@ -56,15 +56,20 @@ fn queries_agree_with_a_scan() {
 
 #[test]
 fn a_new_leader_of_a_group_waits_for_the_transactions_that_it_inherits() {
-    let run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run = |seed, bug| {
+        simulate(seed, bug, || {
             three_nodes(SHORTEST_TIMEOUT)
                 .in_layout(Layout::Sharded)
                 .run_search_past_inherited_intents()
         })
     };
     sweep(run, seeds(3));
-    is_found_by(run, Flaw::QueriesPastInheritedIntents, 0, &["diverged"]);
+    is_found_by(
+        run,
+        InjectedBug::QueriesPastInheritedIntents,
+        0,
+        &["diverged"],
+    );
 }
 
 #[test]
@@ -80,16 +85,16 @@ fn an_eventually_consistent_index_agrees_with_its_keys() {
 #[test]
 fn followers_answer_unless_a_limit_cuts_ties() {
     sweep(
-        |seed, flaw| simulate(seed, flaw, || group().run_search_at_followers()),
+        |seed, bug| simulate(seed, bug, || group().run_search_at_followers()),
         seeds(2),
     );
 }
 
 #[test]
 fn documents_and_fields_expire_by_the_time_of_the_leader() {
-    let run: Run = |seed, flaw| {
+    let run: Run = |seed, bug| {
         let expiry = ["PEXPIRE doc 200", "HPEXPIRE doc 200 FIELDS 1 n"][seed as usize];
-        simulate(seed, flaw, || group().run_search_with_wrong_clocks(expiry))
+        simulate(seed, bug, || group().run_search_with_wrong_clocks(expiry))
     };
     sweep(run, 0..2);
 }
@@ -115,28 +120,43 @@ fn a_seed_gives_the_same_history_twice() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn injected_bugs_are_found() {
-    let bugs: [(Run, Flaw, u64, &str); _] = [
-        (random_faults, Flaw::SkipsMarks, 0, "stale"),
-        (lost_writes, Flaw::FindsUncommitted, 0, "diverged"),
-        (random_faults, Flaw::QueriesBetweenSnapshots, 3, "torn"),
+    let bugs: [(Run, InjectedBug, u64, &str); _] = [
+        (random_faults, InjectedBug::SkipsMarks, 0, "stale"),
+        (lost_writes, InjectedBug::FindsUncommitted, 0, "diverged"),
         (
             random_faults,
-            Flaw::ReturnsChangedDocument,
+            InjectedBug::QueriesBetweenSnapshots,
+            3,
+            "torn",
+        ),
+        (
+            random_faults,
+            InjectedBug::ReturnsChangedDocument,
             3,
             "contradictory",
         ),
-        (random_faults, Flaw::MissesOwnWrites, 0, "stale"),
-        (stalled_intents, Flaw::QueriesPastIntents, 1, "stale"),
-        (random_faults, Flaw::QueriesDuringBackfill, 242, "stale"),
-        (random_faults, Flaw::ReusesReadIndex, 5, "stale: Query"),
-        (standby, Flaw::QueriesDuringCopy, 0, "stale"),
-        (eventual, Flaw::MergesWithoutMarks, 0, "unequal"),
-        (random_faults, Flaw::SkipsColdValues, 11, "diverged"),
-        (random_faults, Flaw::TrustsSavedIndex, 4, "diverged"),
+        (random_faults, InjectedBug::MissesOwnWrites, 0, "stale"),
+        (stalled_intents, InjectedBug::QueriesPastIntents, 1, "stale"),
+        (
+            random_faults,
+            InjectedBug::QueriesDuringBackfill,
+            242,
+            "stale",
+        ),
+        (
+            random_faults,
+            InjectedBug::ReusesReadIndex,
+            5,
+            "stale: Query",
+        ),
+        (standby, InjectedBug::QueriesDuringCopy, 0, "stale"),
+        (eventual, InjectedBug::MergesWithoutMarks, 0, "unequal"),
+        (random_faults, InjectedBug::SkipsColdValues, 11, "diverged"),
+        (random_faults, InjectedBug::TrustsSavedIndex, 4, "diverged"),
     ];
     std::thread::scope(|scope| {
-        for (run, flaw, seed, verdict) in bugs {
-            scope.spawn(move || is_found_by(run, flaw, seed, &[verdict]));
+        for (run, bug, seed, verdict) in bugs {
+            scope.spawn(move || is_found_by(run, bug, seed, &[verdict]));
         }
     });
 }

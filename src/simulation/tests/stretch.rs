@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::{
-    Fault, Flaw, Ms, Run, SEEDS, SHORTEST_TIMEOUT, World, is_found_by, one_of, seeds, simulate,
-    sweep, three_nodes,
+    Fault, InjectedBug, Ms, Run, SEEDS, SHORTEST_TIMEOUT, World, is_found_by, one_of, seeds,
+    simulate, sweep, three_nodes,
 };
 
 pub(super) const ROUND_TRIP: Ms = 80;
@@ -41,20 +41,20 @@ fn reads_at_the_leader_do_not_wait_and_writes_take_one_round_trip() {
 
 #[test]
 fn a_read_waits_for_the_commit_of_its_own_key() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, move || {
+    let run: Run = |seed, bug| {
+        simulate(seed, bug, move || {
             sites(seed, 4, ROUND_TRIP).run_read_of_lost_write()
         })
     };
     sweep(run, percent_of_seeds(1));
-    assert!(run(0, Some(Flaw::ReadsUncommitted)).is_err());
+    assert!(run(0, Some(InjectedBug::ReadsUncommitted)).is_err());
 }
 
 #[test]
 fn jitter_causes_no_election() {
     sweep(
-        |seed, flaw| {
-            simulate(seed, flaw, move || {
+        |seed, bug| {
+            simulate(seed, bug, move || {
                 sites(seed, 30, ROUND_TRIP).run_undisturbed(10_000)
             })
         },
@@ -64,8 +64,8 @@ fn jitter_causes_no_election() {
 
 #[test]
 fn commands_without_keys_outlast_a_long_election() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, move || {
+    let run: Run = |seed, bug| {
+        simulate(seed, bug, move || {
             let world = in_either_layout(World::of(3, 4, 9, SHORTEST_TIMEOUT), seed);
             let command = ["DBSIZE", "SCAN 0 COUNT 1000"][seed as usize / 2 % 2];
             world
@@ -78,9 +78,9 @@ fn commands_without_keys_outlast_a_long_election() {
 
 #[test]
 fn a_failover_takes_at_most_ten_round_trips() {
-    let run: Run = |seed, flaw| {
+    let run: Run = |seed, bug| {
         let fault = [Fault::Stop, Fault::Kill, Fault::Freeze][seed as usize % 3];
-        simulate(seed, flaw, move || {
+        simulate(seed, bug, move || {
             sites(seed, 4, ROUND_TRIP).run_distant_failover(fault, 10 * ROUND_TRIP)
         })
     };
@@ -90,8 +90,8 @@ fn a_failover_takes_at_most_ten_round_trips() {
 #[test]
 fn leaders_move_to_their_zone() {
     sweep(
-        |seed, flaw| {
-            simulate(seed, flaw, move || {
+        |seed, bug| {
+            simulate(seed, bug, move || {
                 sites(seed, 4, ROUND_TRIP).run_leader_zones()
             })
         },
@@ -99,8 +99,8 @@ fn leaders_move_to_their_zone() {
     );
 }
 
-pub(super) fn shortened_lease(seed: u64, flaw: Option<Flaw>) -> super::Verdict {
-    simulate(seed, flaw, move || {
+pub(super) fn shortened_lease(seed: u64, bug: Option<InjectedBug>) -> super::Verdict {
+    simulate(seed, bug, move || {
         three_nodes(SHORTEST_TIMEOUT)
             .stretched(0, 400)
             .run_shortened_lease(seed % 2 == 1)
@@ -110,14 +110,24 @@ pub(super) fn shortened_lease(seed: u64, flaw: Option<Flaw>) -> super::Verdict {
 #[test]
 fn a_lease_outlasts_a_lower_setting_and_a_restart() {
     sweep(shortened_lease, percent_of_seeds(2));
-    is_found_by(shortened_lease, Flaw::IgnoresLeaseExtension, 0, &["stale"]);
-    is_found_by(shortened_lease, Flaw::ForgetsLeaseExtension, 1, &["stale"]);
+    is_found_by(
+        shortened_lease,
+        InjectedBug::IgnoresLeaseExtension,
+        0,
+        &["stale"],
+    );
+    is_found_by(
+        shortened_lease,
+        InjectedBug::ForgetsLeaseExtension,
+        1,
+        &["stale"],
+    );
 }
 
 #[test]
 fn every_history_has_one_order_with_any_settings() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, move || {
+    let run: Run = |seed, bug| {
+        simulate(seed, bug, move || {
             let world = in_either_layout(World::new(SHORTEST_TIMEOUT), seed);
             world
                 .stretched(one_of(&[0, 10, 40]), ROUND_TRIP)

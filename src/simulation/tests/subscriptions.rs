@@ -1,14 +1,15 @@
 //! The change feed has no gap, whatever happens to the cluster.
 
 use super::{
-    Flaw, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate, sweep,
+    InjectedBug, Layouts, Run, SHORTEST_TIMEOUT, Verdict, World, is_found_by, seeds, simulate,
+    sweep,
 };
 use crate::simulation::world::workload::Workload;
 
 #[test]
 fn a_consumer_ends_with_the_data_and_needs_no_reset() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run: Run = |seed, bug| {
+        simulate(seed, bug, || {
             let layouts = Layouts::choose();
             World::with_layouts(layouts, SHORTEST_TIMEOUT).run_subscriptions(layouts)
         })
@@ -25,15 +26,15 @@ fn a_drain_waits_for_a_consumer_and_a_failed_link_does_not_stop_it() {
     );
 }
 
-fn watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn watchers(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let layouts = Layouts::choose();
         World::with_layouts(layouts, SHORTEST_TIMEOUT).run_watchers(Workload::choose(layouts))
     })
 }
 
-fn isolated_watchers(seed: u64, flaw: Option<Flaw>) -> Verdict {
-    simulate(seed, flaw, || {
+fn isolated_watchers(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || {
         let world = World::of(3, 2, 1, SHORTEST_TIMEOUT).in_single_layout();
         world.run_isolated_watchers(Workload::steady(Layouts::Single))
     })
@@ -53,16 +54,16 @@ fn a_short_outage_of_the_former_replicas_causes_no_reset() {
 }
 
 #[test]
-fn planted_delivers_uncommitted() {
+fn injected_delivers_uncommitted() {
     is_found_by(
         isolated_watchers,
-        Flaw::DeliversUncommitted,
+        InjectedBug::DeliversUncommitted,
         0,
         &["unequal", "wasteful"],
     );
 }
 
 #[test]
-fn planted_hides_expiry() {
-    is_found_by(isolated_watchers, Flaw::HidesExpiry, 1, &["unequal"]);
+fn injected_hides_expiry() {
+    is_found_by(isolated_watchers, InjectedBug::HidesExpiry, 1, &["unequal"]);
 }

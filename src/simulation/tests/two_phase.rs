@@ -4,7 +4,7 @@ use coterie_config::{Durability, Layout};
 use coterie_executor::node::distributed::Breakpoint::{Decided, Executed, Prepared};
 
 use super::{
-    Flaw, OLD_FORMAT_EVERY, Run, SHORTEST_TIMEOUT, few_seeds, is_found_by, simulate, sweep,
+    InjectedBug, OLD_FORMAT_EVERY, Run, SHORTEST_TIMEOUT, few_seeds, is_found_by, simulate, sweep,
 };
 use crate::simulation::world::two_phase::{HOME, PARTICIPANT, Schedule, Seen};
 
@@ -18,39 +18,39 @@ type Steps = fn(Schedule) -> Seen;
 
 fn expect_with(
     (seed, durability): (u64, Durability),
-    flaw: Option<Flaw>,
+    bug: Option<InjectedBug>,
     schedule: Steps,
     expected: &'static str,
 ) {
-    let verdict = simulate(seed, flaw, move || {
+    let verdict = simulate(seed, bug, move || {
         match schedule(Schedule::with(durability, SHORTEST_TIMEOUT)?)? {
             seen if seen == expected => Ok(Vec::new()),
             seen => Err(format!("{seen} instead of {expected}")),
         }
     });
-    assert_eq!(verdict.err(), None, "{flaw:?}, seed {seed}, {durability:?}");
+    assert_eq!(verdict.err(), None, "{bug:?}, seed {seed}, {durability:?}");
 }
 
-fn expect(flaw: Option<Flaw>, schedule: Steps, expected: &'static str) {
-    expect_with((PARALLEL, Durability::Everysec), flaw, schedule, expected);
-    expect_with((IN_TURN, Durability::Always), flaw, schedule, expected);
+fn expect(bug: Option<InjectedBug>, schedule: Steps, expected: &'static str) {
+    expect_with((PARALLEL, Durability::Everysec), bug, schedule, expected);
+    expect_with((IN_TURN, Durability::Always), bug, schedule, expected);
 }
 
-fn reveals(flaw: Flaw, schedule: Steps, [right, wrong]: [&'static str; 2]) {
+fn reveals(bug: InjectedBug, schedule: Steps, [right, wrong]: [&'static str; 2]) {
     expect(None, schedule, right);
-    expect(Some(flaw), schedule, wrong);
+    expect(Some(bug), schedule, wrong);
 }
 
 /// The same for a rule of only one way to commit.
-fn reveals_in(seed: u64, flaw: Flaw, schedule: Steps, [right, wrong]: [&'static str; 2]) {
+fn reveals_in(seed: u64, bug: InjectedBug, schedule: Steps, [right, wrong]: [&'static str; 2]) {
     expect(None, schedule, right);
-    expect_with((seed, Durability::Everysec), Some(flaw), schedule, wrong);
+    expect_with((seed, Durability::Everysec), Some(bug), schedule, wrong);
 }
 
 #[test]
 fn a_write_waits_for_a_lock() {
     reveals(
-        Flaw::IgnoresKeyLocks,
+        InjectedBug::IgnoresKeyLocks,
         Schedule::write_a_locked_key,
         ["1 1x", "1 1"],
     );
@@ -70,7 +70,7 @@ fn a_neighbour_waits_for_a_lock() {
 #[test]
 fn a_lost_read_lock_aborts_the_attempt() {
     reveals(
-        Flaw::SkipsReadValidation,
+        InjectedBug::SkipsReadValidation,
         Schedule::change_a_key_whose_read_lock_is_lost,
         ["2 2", "0 2"],
     );
@@ -79,12 +79,12 @@ fn a_lost_read_lock_aborts_the_attempt() {
 #[test]
 fn a_key_expires_before_a_transaction_or_not_at_all() {
     reveals(
-        Flaw::IgnoresExpiredLock,
+        InjectedBug::IgnoresExpiredLock,
         |it| it.persist_a_key_that_expires(Executed),
         ["0 0", "1 0"],
     );
     reveals(
-        Flaw::ExpiresWhilePrepared,
+        InjectedBug::ExpiresWhilePrepared,
         |it| it.persist_a_key_that_expires(Decided),
         ["1 1", "1 0"],
     );
@@ -93,7 +93,7 @@ fn a_key_expires_before_a_transaction_or_not_at_all() {
 #[test]
 fn a_resynchronized_leader_has_the_prepared_changes() {
     reveals(
-        Flaw::ForgetsPrepared,
+        InjectedBug::ForgetsPrepared,
         Schedule::replace_a_prepared_leader,
         ["1 1", "1 0"],
     );
@@ -102,7 +102,7 @@ fn a_resynchronized_leader_has_the_prepared_changes() {
 #[test]
 fn a_suspected_coordinator_cannot_commit_its_attempt() {
     reveals(
-        Flaw::AbortsWithoutFence,
+        InjectedBug::AbortsWithoutFence,
         Schedule::suspect_a_live_coordinator,
         ["1 1", "1 0"],
     );
@@ -131,23 +131,31 @@ fn calls_on_the_small_keys_of_a_script_take_no_round_trips() {
 
 #[test]
 fn changes_of_fetched_keys_travel_with_the_votes() {
-    let (flaw, schedule) = (Flaw::DropsUnsentChanges, Schedule::count_rounds_of_a_script);
+    let (bug, schedule) = (
+        InjectedBug::DropsUnsentChanges,
+        Schedule::count_rounds_of_a_script,
+    );
     let setting = (PARALLEL, Durability::Everysec);
-    expect_with(setting, Some(flaw), schedule, "10 0 0 true");
+    expect_with(setting, Some(bug), schedule, "10 0 0 true");
 }
 
 #[test]
 fn recovery_aborts_if_a_vote_is_missing() {
     let schedule: Steps = |it| it.lose_the_message_to(PARTICIPANT, Executed);
-    reveals_in(PARALLEL, Flaw::CommitsUnprepared, schedule, ["0 0", "1 0"]);
+    reveals_in(
+        PARALLEL,
+        InjectedBug::CommitsUnprepared,
+        schedule,
+        ["0 0", "1 0"],
+    );
     expect(None, |it| it.lose_the_message_to(HOME, Executed), "0 0");
 }
 
 #[test]
 fn recovery_commits_what_one_participant_has_applied() {
-    for flaw in [Flaw::AbortsPrepared, Flaw::DropsEvidence] {
+    for bug in [InjectedBug::AbortsPrepared, InjectedBug::DropsEvidence] {
         let schedule: Steps = |it| it.lose_the_message_to(HOME, Decided);
-        reveals_in(PARALLEL, flaw, schedule, ["1 1", "0 1"]);
+        reveals_in(PARALLEL, bug, schedule, ["1 1", "0 1"]);
     }
     expect(
         None,
@@ -158,8 +166,8 @@ fn recovery_commits_what_one_participant_has_applied() {
 
 #[test]
 fn an_acknowledged_transaction_survives_the_loss_of_all_power() {
-    let run: Run = |seed, flaw| {
-        simulate(PARALLEL + seed * OLD_FORMAT_EVERY, flaw, || {
+    let run: Run = |seed, bug| {
+        simulate(PARALLEL + seed * OLD_FORMAT_EVERY, bug, || {
             let schedule = Schedule::with(Durability::Everysec, SHORTEST_TIMEOUT)?;
             let seen = schedule.cut_all_power_after_the_reply()?;
             (seen == "1 1")
@@ -168,25 +176,25 @@ fn an_acknowledged_transaction_survives_the_loss_of_all_power() {
         })
     };
     sweep(run, few_seeds());
-    is_found_by(run, Flaw::SkipsPrepareSync, 1, &["lost"]);
+    is_found_by(run, InjectedBug::SkipsPrepareSync, 1, &["lost"]);
 }
 
 #[test]
 fn a_scan_waits_for_prepared_transactions() {
     let keys: Steps = |it| it.scan_before_the_changes_are_applied("KEYS new*");
-    reveals(Flaw::ScansPastIntents, keys, ["new{d}", ""]);
+    reveals(InjectedBug::ScansPastIntents, keys, ["new{d}", ""]);
     let scan: Steps = |it| {
         let found = it.scan_before_the_changes_are_applied("SCAN 0 MATCH new* COUNT 999");
         found.map(|it| it.contains("new").to_string())
     };
-    reveals(Flaw::ScansPastIntents, scan, ["true", "false"]);
+    reveals(InjectedBug::ScansPastIntents, scan, ["true", "false"]);
 }
 
 #[test]
 fn participants_learn_the_outcome_from_the_home() {
     reveals_in(
         IN_TURN,
-        Flaw::ForgetsDecisionEarly,
+        InjectedBug::ForgetsDecisionEarly,
         |it| it.kill_the_coordinator(Decided, Layout::Sharded),
         ["1 1", "1 0"],
     );
@@ -209,16 +217,16 @@ fn transactions_are_resolved_after_the_layout_has_become_single() {
 #[test]
 fn a_read_sees_one_moment() {
     reveals(
-        Flaw::ReadsOnce,
+        InjectedBug::ReadsOnce,
         Schedule::read_around_two_writes,
         ["1 1", "0 1"],
     );
 }
 
 #[test]
-fn planted_decision_without_an_intent_loses_a_write() {
+fn injected_decision_without_an_intent_loses_a_write() {
     expect(
-        Some(Flaw::DecidesWithoutIntent),
+        Some(InjectedBug::DecidesWithoutIntent),
         Schedule::suspect_a_live_coordinator,
         "0 0",
     );

@@ -23,7 +23,7 @@ impl World {
         self
     }
 
-    /// A leader returns with an uncommitted change of a list that has to be copied a shelf at a time.
+    /// A leader returns with an uncommitted change of a list that has to be copied a page at a time.
     pub fn run_rewind_of_long_list(mut self) -> Result<Vec<Call>, String> {
         let [leader, other, _] = self.roles()?;
         let push = format!("RPUSH list{{a}} {}", "x".repeat(20_000));
@@ -46,7 +46,7 @@ impl World {
         self.warm_up()?;
         // On slow links, a replica can miss a contested first term and be filled. Only damage must cause no such copy.
         for machine in 0..3 {
-            let resyncs = &self.running(machine).replication.ordered.resyncs;
+            let resyncs = &self.running(machine).replication.linearizable.resyncs;
             resyncs.full.store(0, std::sync::atomic::Ordering::Relaxed);
         }
         self.history.lock().has_damage = true;

@@ -99,7 +99,7 @@ impl World {
             self.pass(4)?;
             let replication = &self.running(leader).replication;
             let (end, peers) = (replication.engine.log().appended(), replication.peers.all());
-            delayed += u32::from(peers.iter().all(|it| it.ordered.acknowledged() < end));
+            delayed += u32::from(peers.iter().all(|it| it.linearizable.acknowledged() < end));
             self.expect_within(leader, &["EXISTS", "order{a}"], 3)?;
         }
         match delayed {

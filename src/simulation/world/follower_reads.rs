@@ -127,7 +127,7 @@ impl World {
         let (to, other) = ("y{a}", "z{a}");
         for from in ["x{b}", "x{c}", "x{d}"] {
             let engine = &self.running(coordinator).node.engine;
-            let writer = match engine.copy_of(self.partition_of(from)).leads() {
+            let writer = match engine.replica_of(self.partition_of(from)).leads() {
                 true => coordinator,
                 false => leader,
             };

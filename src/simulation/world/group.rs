@@ -26,7 +26,7 @@ impl World {
         let [first, second, _] = self.leave_partial(fate)?;
         self.bring_up(first)?;
         let engine = &self.running(first).node.engine;
-        if fate != Partial::Forgets && !self.ids().all(|id| engine.copy_of(id).leads()) {
+        if fate != Partial::Forgets && !self.ids().all(|id| engine.replica_of(id).leads()) {
             return Err("stuck: the complete replica does not lead".to_owned());
         }
         self.finish_with(second)
@@ -78,7 +78,7 @@ impl World {
         self.machines[leader].down_until = 0;
         self.network.delay = 2;
         let id = self.partition_of(MSET);
-        let leads = |it: &Process| it.node.engine.copy_of(id).leads();
+        let leads = |it: &Process| it.node.engine.replica_of(id).leads();
         self.faults.over_at = self.now;
         while !self.machines[leader].process.as_ref().is_some_and(leads) && !self.is_overdue() {
             self.step()?;
@@ -165,7 +165,7 @@ impl World {
         self.machines[machine].process.as_ref().is_some_and(|it| {
             let terms = || {
                 self.ids()
-                    .map(|id| it.node.engine.copy_of(id).position().term)
+                    .map(|id| it.node.engine.replica_of(id).position().term)
             };
             terms().min() != terms().max()
         })

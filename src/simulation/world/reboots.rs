@@ -3,7 +3,7 @@
 use coterie_config::{Durability, Layout};
 use coterie_protocol::PartitionId;
 
-use super::{Call, Fault, KEYS, Ms, Outcome, PartitionCopy, World, machine_of};
+use super::{Call, Fault, KEYS, Ms, Outcome, ReplicaState, World, machine_of};
 
 impl World {
     /// Sets the durability, before the first step.
@@ -81,7 +81,7 @@ impl World {
         self.consensus.set_layout(Layout::Sharded);
         self.take_down(third)?;
         self.pass(2000)?;
-        let is_led = |id| self.copies(id).iter().any(PartitionCopy::leads);
+        let is_led = |id| self.copies(id).iter().any(ReplicaState::leads);
         if !self.ids().all(is_led) {
             return Err("stuck: two of three nodes have no leader".to_owned());
         }
@@ -96,11 +96,11 @@ impl World {
         let id = PartitionId(0);
         let replicas = &self.consensus.topology.placement(id).replicas;
         let [leader, voter] = [0, 2].map(|at| machine_of(replicas[at]));
-        let copy_at = |world: &World, machine| world.running(machine).node.engine.copy_of(id);
-        let earlier = copy_at(&self, voter).promised();
+        let copy_at = |world: &World, machine| world.running(machine).node.engine.replica_of(id);
+        let earlier = copy_at(&self, voter).voted_term();
         let (vote, process) = (earlier.next_grouped(earlier.leader()), self.running(voter));
-        let promise = async { process.node.engine.promise(id, vote) };
-        process.runtime.block_on(promise).expect("a later term");
+        let vote_for = async { process.node.engine.vote_for(id, vote) };
+        process.runtime.block_on(vote_for).expect("a later term");
         for _ in 0..2000 {
             if !copy_at(&self, leader).leads() {
                 self.network.path(voter, leader).cut_until = self.now + 2;
@@ -120,10 +120,10 @@ impl World {
             let term = process(voter)
                 .node
                 .engine
-                .copy_of(PartitionId(0))
-                .promised();
+                .replica_of(PartitionId(0))
+                .voted_term();
             let candidate =
-                (0..3).find(|it| process(*it).replication.actor() == Some(term.leader()))?;
+                (0..3).find(|it| process(*it).replication.incarnation() == Some(term.leader()))?;
             (term.is_grouped() && candidate != voter).then_some((voter, candidate))
         })
     }

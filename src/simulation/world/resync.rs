@@ -64,11 +64,11 @@ impl World {
     pub fn run_resumption(mut self, interruption: Interruption) -> Result<Vec<Call>, String> {
         let [former, one, other] = self.diverge()?;
         let id = self.partition_of(TAG);
-        let leads = |it: &usize| self.running(*it).node.engine.copy_of(id).leads();
+        let leads = |it: &usize| self.running(*it).node.engine.replica_of(id).leads();
         let leader = [one, other].into_iter().find(leads).expect("a failover");
         (0..10).try_for_each(|_| self.append_much(leader))?;
         let replication = self.running(leader).replication.clone();
-        let sent = || replication.ordered.resyncs.bytes.load(Relaxed);
+        let sent = || replication.linearizable.resyncs.bytes.load(Relaxed);
         let before = sent();
         self.machines[former].down_until = 0;
         // Otherwise all batches may arrive within the step that sends them.
@@ -84,7 +84,7 @@ impl World {
             .running(former)
             .node
             .engine
-            .copy_of(id)
+            .replica_of(id)
             .standing()
             .is_complete()
         {
@@ -176,11 +176,11 @@ impl World {
             self.running(other).node.engine.clone(),
             self.partition_of(TAG),
         );
-        let (end, voted) = (engine.log().appended(), engine.store().promised(id));
+        let (end, voted) = (engine.log().appended(), engine.store().voted_term(id));
         let time = self.now..self.now + 2 * SETTLED_AFTER;
         self.faults
             .begin(fault, leader, time, &mut self.machines, &mut self.network);
-        self.pass_until(|| engine.store().promised(id) != voted)?;
+        self.pass_until(|| engine.store().voted_term(id) != voted)?;
         if engine.log().durable() < end {
             return Err("slow: a vote waits for the sync of earlier records".to_owned());
         }
@@ -196,7 +196,7 @@ impl World {
         self.take_down(first)?;
         self.bring_up(first)?;
         let id = self.partition_of(TAG);
-        let leader = if self.running(first).node.engine.copy_of(id).leads() {
+        let leader = if self.running(first).node.engine.replica_of(id).leads() {
             first
         } else {
             near
@@ -208,7 +208,7 @@ impl World {
         let prepare = async move { replication.prepare_stop(Duration::from_secs(1)).await };
         let prepared = self.running(leader).runtime.spawn(prepare);
         self.pass_until(|| prepared.is_finished())?;
-        if !self.running(far).node.engine.copy_of(id).is_in_step() {
+        if !self.running(far).node.engine.replica_of(id).is_in_sync() {
             return Err("hasty: the leader stops before its follower is in sync".to_owned());
         }
         self.compare()
@@ -228,7 +228,7 @@ impl World {
     pub(super) fn roles(&mut self) -> Result<[usize; 3], String> {
         self.heal()?;
         let id = self.partition_of(TAG);
-        let leader = (0..3).find(|it| self.running(*it).node.engine.copy_of(id).leads());
+        let leader = (0..3).find(|it| self.running(*it).node.engine.replica_of(id).leads());
         Ok([0, 1, 2].map(|next| (leader.expect("it has healed") + next) % 3))
     }
 
@@ -285,7 +285,7 @@ impl World {
     }
 
     fn check_partial(&self, machine: usize) -> Result<(), String> {
-        let sent = &self.running(machine).replication.ordered.resyncs;
+        let sent = &self.running(machine).replication.linearizable.resyncs;
         match (sent.partial.load(Relaxed), sent.full.load(Relaxed)) {
             (1.., 0) => Ok(()),
             counts => Err(format!(
@@ -318,7 +318,7 @@ impl World {
         let full = |it| {
             self.running(it)
                 .replication
-                .ordered
+                .linearizable
                 .resyncs
                 .full
                 .load(Relaxed)

@@ -30,7 +30,7 @@ impl World {
         let id = self.partition_of(KEYS[0]);
         let mut processes = self.machines.iter().flat_map(|it| &it.process);
         Ok(processes
-            .position(|it| it.node.engine.copy_of(id).leads())
+            .position(|it| it.node.engine.replica_of(id).leads())
             .expect("a leader"))
     }
 
@@ -203,7 +203,7 @@ impl World {
                 .node
                 .engine
                 .clone();
-            while !self.ids().all(|id| engine.copy_of(id).leads()) {
+            while !self.ids().all(|id| engine.replica_of(id).leads()) {
                 if self.is_overdue() {
                     return Err(format!("misplaced: {zone} does not lead"));
                 }

@@ -24,7 +24,7 @@ fn persist_fields(client: &mut Connection) {
 }
 
 #[test]
-fn files_and_replicas_get_cold_values_and_cold_shelves() {
+fn files_and_replicas_get_cold_values_and_cold_pages() {
     let options = Options::new(Program::Subject).flag("partitions", "4");
     let master = Server::start(
         (cold::FLAGS.into_iter()).fold(options, |it, (name, value)| it.flag(name, value)),
@@ -85,7 +85,7 @@ fn files_and_replicas_get_cold_values_and_cold_shelves() {
         "LTRIM list 20 -20",
         "XREADGROUP GROUP g c COUNT 150 STREAMS stream >",
         "XDEL stream 140",
-        // This leaves the mark inside a shelf.
+        // This leaves the mark inside a page.
         "EVAL redis.call([[XADD]],KEYS[1],400,1,1)redis.call([[XSETID]],KEYS[1],400)redis.call([[XADD]],KEYS[1],401,1,1) 1 stream",
         "XGROUP CREATE stream later 0",
         "XREADGROUP GROUP later c COUNT 1 STREAMS stream >",

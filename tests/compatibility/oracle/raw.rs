@@ -30,8 +30,8 @@ fn raw_bytes() {
     for case in &cases {
         let theirs = run(if case.closes { &older } else { &oracle }, case);
         let ours = run(&subject, case);
-        let in_step = case.closes || theirs.0.ends_with(&echoed_marker());
-        if theirs.1 != case.closes || !in_step {
+        let in_sync = case.closes || theirs.0.ends_with(&echoed_marker());
+        if theirs.1 != case.closes || !in_sync {
             differences.push(format!(
                 "raw.txt:{} {}: the oracle did otherwise: {}",
                 case.line,

@@ -400,7 +400,7 @@ fn a_leader_of_the_past_makes_no_short_copy_whole() {
 }
 
 #[test]
-fn a_leader_that_lost_the_end_of_its_log_goes_on_as_another_actor() {
+fn a_leader_that_lost_the_end_of_its_log_goes_on_as_another_incarnation() {
     let mut cluster = start();
     write(&cluster, DAMAGED, "new");
     cluster.wait_until_replicas_agree(3);

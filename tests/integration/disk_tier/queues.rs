@@ -1,4 +1,4 @@
-//! Lists and streams whose shelves are on disk.
+//! Lists and streams whose pages are on disk.
 
 use std::ops::Range;
 
@@ -69,7 +69,7 @@ impl Twins {
         );
     }
 
-    /// Runs each command once. Pushes beside a cold shelf begin another, so there are many.
+    /// Runs each command once. Pushes beside a cold page begin another, so there are many.
     fn round(&mut self) {
         let mut commands = Vec::from_iter(COMMANDS.split('|'));
         commands.sort_by_cached_key(|_| self.below(1000));
@@ -205,7 +205,7 @@ fn queues_outgrow_memory_and_are_drained_without_writes() {
 }
 
 #[test]
-fn the_next_shelf_is_read_ahead_and_kept() {
+fn the_next_page_is_read_ahead_and_kept() {
     let server = Server::start(tiered().flag("maxmemory", "100mb"));
     let (client, noise) = (&mut server.connect(), noise(4, 2 * VALUE_BYTES));
     client.run("RPUSH l a b c d");
@@ -222,7 +222,7 @@ fn the_next_shelf_is_read_ahead_and_kept() {
 }
 
 #[test]
-fn shelves_are_moved_by_garbage_collection_and_return_without_the_tier() {
+fn pages_are_moved_by_garbage_collection_and_return_without_the_tier() {
     let (mut server, noise) = (
         Server::start(tiered().flag("log-segment-size", "1mb")),
         noise(2, 2 * VALUE_BYTES),
@@ -248,7 +248,7 @@ fn shelves_are_moved_by_garbage_collection_and_return_without_the_tier() {
 }
 
 #[test]
-fn a_damaged_shelf_fails_only_the_commands_that_need_it() {
+fn a_damaged_page_fails_only_the_commands_that_need_it() {
     let mut server = Server::start(tiered());
     let (client, needle) = (&mut server.connect(), noise(3, 2000));
     for number in 0..9 {
@@ -311,7 +311,7 @@ fn a_damaged_shelf_fails_only_the_commands_that_need_it() {
 }
 
 #[test]
-fn a_trim_removes_a_damaged_shelf_with_one_element_or_with_the_mark() {
+fn a_trim_removes_a_damaged_page_with_one_element_or_with_the_mark() {
     let server = Server::start(tiered());
     let (client, needle) = (&mut server.connect(), noise(5, 2000));
     client.run("RPUSH l a b c d");

@@ -6,7 +6,7 @@ use super::{assert_never_blocked, noise, reads, spill, tiered};
 use crate::backup::data::{digest, run};
 use crate::backup::tool::{Backup, number, server};
 
-/// Adds 2.5 MB to each of a list and a stream, whose shelves share their files.
+/// Adds 2.5 MB to each of a list and a stream, whose pages share their files.
 fn fill(client: &mut Connection) {
     let noise = noise(1, 101_000);
     for number in 1..=25 {
@@ -28,7 +28,7 @@ const MOVES: [&str; 6] = [
 ];
 
 #[test]
-fn renamed_shelves_are_not_read_and_outlast_crashes_backups_and_their_files() {
+fn renamed_pages_are_not_read_and_outlast_crashes_backups_and_their_files() {
     let options = tiered()
         .flag("partitions", "2")
         .flag("log-segment-size", "1mb");

@@ -45,7 +45,7 @@ fn syntax(argument: &Argument) -> String {
 fn in_cluster(spec: &CommandSpec) -> &'static str {
     let is_routed = matches!(
         spec.handler,
-        Handler::Data(_) | Handler::Script(_) | Handler::Unit(_)
+        Handler::Data(_) | Handler::Script(_) | Handler::Transaction(_)
     );
     // The default is to refuse a command that spans partitions.
     let can_split = spec.parts != CommandSpec::NEW.parts;

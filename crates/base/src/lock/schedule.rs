@@ -20,7 +20,7 @@ const DEPTH: usize = 4;
 
 /// A mistake that a test plants, to show that it would be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flaw {
+pub enum InjectedBug {
     /// The stored mark stays up when a record has to wait in memory for its segment.
     StoredWithoutSegment,
     /// A task begins to watch the marks after its last look at them.
@@ -30,7 +30,7 @@ pub enum Flaw {
 }
 
 struct Exploration {
-    flaw: Option<Flaw>,
+    bug: Option<InjectedBug>,
     sleepers: VecDeque<(*const Condvar, oneshot::Sender<()>)>,
 }
 
@@ -47,17 +47,17 @@ pub fn is_running() -> bool {
     with(|_| ()).is_some() && !std::thread::panicking()
 }
 
-pub fn is_planted(flaw: Flaw) -> bool {
-    with(|it| it.flaw) == Some(Some(flaw))
+pub fn is_injected(bug: InjectedBug) -> bool {
+    with(|it| it.bug) == Some(Some(bug))
 }
 
 /// Runs a scenario in many schedules, the same ones for each `COTERIE_TEST_SEED`. Returns the message of the first panic or deadlock.
 pub fn explore(
-    flaw: Option<Flaw>,
+    bug: Option<InjectedBug>,
     scenario: impl Fn() + Clone + Send + Sync + 'static,
 ) -> Result<(), String> {
     // The search for an injected bug ends at its first finding.
-    let usual = if flaw.is_some() { 1000 } else { 100 };
+    let usual = if bug.is_some() { 1000 } else { 100 };
     let number = |variable| {
         Some(
             std::env::var(variable)
@@ -72,7 +72,7 @@ pub fn explore(
     config.stack_size = 1 << 20;
     config.failure_persistence = FailurePersistence::None;
     let sleepers = VecDeque::new();
-    CURRENT.set(Some(Exploration { flaw, sleepers }));
+    CURRENT.set(Some(Exploration { bug, sleepers }));
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         Runner::new(
             RandomScheduler::new_from_seed(seed, count / 2),

@@ -14,7 +14,7 @@ pub mod unit_tests;
 #[cfg(feature = "testing")]
 pub mod watch;
 
-pub use crate::{plant, select};
+pub use crate::{inject_bug, select};
 #[cfg(not(feature = "testing"))]
 pub use {
     rand::random_range,
@@ -128,9 +128,11 @@ impl Limit {
 /// Breaks a rule if a simulation has planted this flaw, to show that it would be found.
 #[cfg(feature = "testing")]
 #[macro_export]
-macro_rules! plant {
-    ($flaw:ident, $wrong:expr) => {
-        if $crate::seams::simulated::is_planted($crate::seams::simulated::Flaw::$flaw) {
+macro_rules! inject_bug {
+    ($bug:ident, $wrong:expr) => {
+        if $crate::test_hooks::simulated::is_injected(
+            $crate::test_hooks::simulated::InjectedBug::$bug,
+        ) {
             $wrong;
         }
     };
@@ -139,8 +141,8 @@ macro_rules! plant {
 /// Expands to nothing: only builds for tests have injected bugs.
 #[cfg(not(feature = "testing"))]
 #[macro_export]
-macro_rules! plant {
-    ($flaw:ident, $wrong:expr) => {};
+macro_rules! inject_bug {
+    ($bug:ident, $wrong:expr) => {};
 }
 
 /// Tokio's `select!`. In a simulation, the first of the ready branches wins.
@@ -148,7 +150,7 @@ macro_rules! plant {
 #[macro_export]
 macro_rules! select {
     ($($branches:tt)*) => {
-        if $crate::seams::has_threads() {
+        if $crate::test_hooks::has_threads() {
             tokio::select! { $($branches)* }
         } else {
             tokio::select! { biased; $($branches)* }

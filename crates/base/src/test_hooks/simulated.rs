@@ -12,11 +12,11 @@ use super::{FastPath, TcpStream};
 
 /// A way to break a rule of `docs/internals/leaders.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flaw {
+pub enum InjectedBug {
     /// R1: a follower changes its copy by itself.
     FollowerWrites,
     /// R2: a promise is told before it is on the disk.
-    UnsyncedPromise,
+    UnsyncedVote,
     /// R2: a candidate that has lost its own vote is not told of it.
     HidesLostVote,
     /// R3: a candidate leads although another replica has a better copy.
@@ -32,7 +32,7 @@ pub enum Flaw {
     /// R6: a deposed leader campaigns for a term below the one that has deposed it.
     ForgetsHigherTerm,
     /// R7: a copy counts as filled without having taken the pieces.
-    FilledWithoutPieces,
+    SnapshotWithoutChunks,
     /// R17: a replica that catches up misses the changes of earlier terms.
     ReplaysOnlyCurrentTerm,
     /// R18: a replica is rewound, but keeps the keys that its abandoned changes wrote.
@@ -48,7 +48,7 @@ pub enum Flaw {
     /// R8: a leader answers reads without a lease.
     ReadsWithoutLease,
     /// R9: a node promises while its lease to another one lasts.
-    PromisesDuringLease,
+    VotesDuringLease,
     /// R9: a node keeps to an extended lease only as long as to an ordinary one.
     IgnoresLeaseExtension,
     /// R9: a node forgets in a restart that it has given extended leases.
@@ -184,7 +184,7 @@ type Dialer = Rc<dyn Fn(u16, u16) -> TcpStream>;
 
 struct Surroundings {
     chance: Xoshiro256PlusPlus,
-    flaw: Option<Flaw>,
+    bug: Option<InjectedBug>,
     closed: Vec<FastPath>,
     uptime_ns: u64,
     dialer: Option<Dialer>,
@@ -197,10 +197,10 @@ fn with<T>(work: impl FnOnce(&mut Surroundings) -> T) -> Option<T> {
 }
 
 /// Has this thread simulate from now on.
-pub fn begin(seed: u64, flaw: Option<Flaw>) {
+pub fn begin(seed: u64, bug: Option<InjectedBug>) {
     CURRENT.set(Some(Surroundings {
         chance: SeedableRng::seed_from_u64(seed),
-        flaw,
+        bug,
         closed: Vec::new(),
         uptime_ns: 0,
         dialer: None,
@@ -212,8 +212,8 @@ pub fn has_threads() -> bool {
     CURRENT.with_borrow(Option::is_none)
 }
 
-pub fn is_planted(flaw: Flaw) -> bool {
-    with(|it| it.flaw) == Some(Some(flaw))
+pub fn is_injected(bug: InjectedBug) -> bool {
+    with(|it| it.bug) == Some(Some(bug))
 }
 
 /// Closes a fast path for the rest of the simulation.

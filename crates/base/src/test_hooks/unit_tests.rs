@@ -42,11 +42,11 @@ macro_rules! unit_tests {
         // needs nothing of Rust's runtime.
         #[used]
         #[unsafe(link_section = ".init_array")]
-        static BEGIN_UNIT_TESTS: extern "C" fn() = $crate::seams::unit_tests::begin;
+        static BEGIN_UNIT_TESTS: extern "C" fn() = $crate::test_hooks::unit_tests::begin;
 
         #[test]
         fn unit_tests_have_the_small_limits() {
-            assert_eq!($crate::seams::Limit::new(9).in_unit_tests(2).get(), 2);
+            assert_eq!($crate::test_hooks::Limit::new(9).in_unit_tests(2).get(), 2);
         }
     };
 }

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 pub use detector::{Detector, LARGEST_DATAGRAM, TICK};
 
-use coterie_base::supervision::lasting;
+use coterie_base::supervision::supervised;
 
 use crate::transport::{Service, Ticks, Transport};
 
@@ -73,7 +73,7 @@ impl Membership {
         });
         let running = Arc::downgrade(&membership);
         let activity = membership.transport.activity().clone();
-        runtime.spawn(lasting("membership", move || {
+        runtime.spawn(supervised("membership", move || {
             run(running.clone(), activity.ticks(TICK))
         }));
         membership

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use coterie_protocol::internal::request_id::CLIENT_ORIGIN;
 use coterie_protocol::{
-    Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Partitions, Quorum,
+    ClusterId, DatabaseId, Epoch, Incarnation, NodeId, PartitionId, Partitions, Quorum,
 };
 use serde::{Deserialize, Serialize};
 
@@ -74,12 +74,12 @@ pub enum Change {
         /// The new description.
         description: Description,
     },
-    /// Gives a new actor to a member that has lost its data or was restored from a copy.
-    RenewActor {
+    /// Gives a new incarnation to a member that has lost its data or was restored from a copy.
+    RenewIncarnation {
         /// The node.
         node: NodeId,
-        /// The previous actor, so that a repeated change has no effect.
-        from: Actor,
+        /// The previous incarnation, so that a repeated change has no effect.
+        from: Incarnation,
     },
     /// Moves all partitions of a member to other nodes.
     Drain {
@@ -165,9 +165,9 @@ pub enum Refusal {
     /// The cluster has the maximum number of members.
     #[error("a cluster has at most {MAX_MEMBERS} members")]
     TooManyMembers,
-    /// All actors have been assigned.
+    /// All incarnations have been assigned.
     #[error("this cluster has used all 65535 actor ids, which identify the incarnations of nodes")]
-    OutOfActors,
+    OutOfIncarnations,
     /// No other member could hold the partitions.
     #[error("no other node could hold the partitions of node {0}")]
     LastMember(NodeId),
@@ -256,7 +256,7 @@ impl Topology {
             }
             Change::AddMember { node, description } => next.add(*node, description)?,
             Change::UpdateMember { node, description } => next.update(*node, description)?,
-            Change::RenewActor { node, from } => next.renew_actor(*node, *from)?,
+            Change::RenewIncarnation { node, from } => next.renew_incarnation(*node, *from)?,
             Change::Drain { node } => next.drain(*node)?,
             Change::Resume { node } => next.member_mut(*node)?.state = MemberState::Normal,
             Change::Replace { old, new } => next.replace(*old, *new)?,
@@ -327,8 +327,9 @@ impl Topology {
         if self.members.len() >= MAX_MEMBERS {
             return Err(Refusal::TooManyMembers);
         }
-        let actor = self.next_actor()?;
-        self.members.insert(node, Member::new(description, actor));
+        let incarnation = self.next_incarnation()?;
+        self.members
+            .insert(node, Member::new(description, incarnation));
         Ok(())
     }
 
@@ -340,10 +341,10 @@ impl Topology {
         Ok(())
     }
 
-    fn renew_actor(&mut self, node: NodeId, from: Actor) -> Result<(), Refusal> {
-        if self.member_mut(node)?.actor == from {
-            let actor = self.next_actor()?;
-            self.member_mut(node)?.actor = actor;
+    fn renew_incarnation(&mut self, node: NodeId, from: Incarnation) -> Result<(), Refusal> {
+        if self.member_mut(node)?.incarnation == from {
+            let incarnation = self.next_incarnation()?;
+            self.member_mut(node)?.incarnation = incarnation;
         }
         Ok(())
     }
@@ -490,15 +491,15 @@ impl Topology {
         (self.members.get_mut(&node)).ok_or(Refusal::UnknownMember(node))
     }
 
-    fn next_actor(&mut self) -> Result<Actor, Refusal> {
+    fn next_incarnation(&mut self) -> Result<Incarnation, Refusal> {
         let next = self
-            .last_actor
+            .last_incarnation
             .0
             .checked_add(1)
             .filter(|next| *next < CLIENT_ORIGIN)
-            .ok_or(Refusal::OutOfActors)?;
-        self.last_actor = Actor(next);
-        Ok(self.last_actor)
+            .ok_or(Refusal::OutOfIncarnations)?;
+        self.last_incarnation = Incarnation(next);
+        Ok(self.last_incarnation)
     }
 
     /// Refuses the addresses of a description if another member has one of them.
@@ -557,7 +558,7 @@ impl Topology {
 }
 
 impl Member {
-    fn new(description: &Description, actor: Actor) -> Member {
+    fn new(description: &Description, incarnation: Incarnation) -> Member {
         let description = description.clone();
         Member {
             address: description.address,
@@ -565,7 +566,7 @@ impl Member {
             internal: description.internal,
             zone: description.zone,
             weight: description.weight,
-            actor,
+            incarnation,
             state: MemberState::Normal,
         }
     }
@@ -573,7 +574,7 @@ impl Member {
     /// Replaces the member's description.
     pub fn describe(&mut self, description: &Description) {
         let state = self.state;
-        *self = Member::new(description, self.actor);
+        *self = Member::new(description, self.incarnation);
         self.state = state;
     }
 

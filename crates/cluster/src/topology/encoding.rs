@@ -2,11 +2,11 @@
 //!
 //! Postcard writes fields in order and without names, and other values follow a topology in some messages. So the last
 //! of the earlier fields says whether one more follows: a number has the same bytes as `u16` and as `u32`, and the bit
-//! above the highest actor is the flag.
+//! above the highest incarnation is the flag.
 
 use std::fmt;
 
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -27,7 +27,7 @@ impl Serialize for Topology {
         fields.serialize_element(&self.policies)?;
         fields.serialize_element(&self.default_policy)?;
         let flag = if has_common { HAS_COMMON } else { 0 };
-        fields.serialize_element(&(u32::from(self.last_actor.0) | flag))?;
+        fields.serialize_element(&(u32::from(self.last_incarnation.0) | flag))?;
         if has_common {
             fields.serialize_element(&*self.common)?;
         }
@@ -61,8 +61,8 @@ impl<'de> Visitor<'de> for Fields {
             ..Topology::empty()
         };
         let flagged: u32 = next(&mut fields)?;
-        let actor = u16::try_from(flagged & !HAS_COMMON).map_err(de::Error::custom)?;
-        topology.last_actor = Actor(actor);
+        let incarnation = u16::try_from(flagged & !HAS_COMMON).map_err(de::Error::custom)?;
+        topology.last_incarnation = Incarnation(incarnation);
         if flagged & HAS_COMMON != 0 {
             topology.common = std::sync::Arc::new(next(&mut fields)?);
         }
@@ -85,16 +85,16 @@ mod tests {
 
     #[test]
     fn the_bytes_are_those_of_earlier_versions_until_the_first_amendment() {
-        for actor in [1, 200, u16::MAX] {
+        for incarnation in [1, 200, u16::MAX] {
             let plain = Topology {
                 epoch: Epoch(7),
-                last_actor: Actor(actor),
+                last_incarnation: Incarnation(incarnation),
                 ..Topology::empty()
             };
             let earlier = (
                 (plain.cluster, plain.epoch, &plain.members),
                 (&plain.placements, &plain.policies, plain.default_policy),
-                plain.last_actor,
+                plain.last_incarnation,
             );
             assert_eq!(encode(&plain), encode(&earlier));
             let entries = Entries::from([((Topic::User, b"name".to_vec()), b"value".to_vec())]);

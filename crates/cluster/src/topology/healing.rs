@@ -147,7 +147,8 @@ impl Topology {
             return None;
         };
         let member = &self.members[&id];
-        (member.actor > former.actor && member.state == MemberState::Normal).then_some(id)
+        (member.incarnation > former.incarnation && member.state == MemberState::Normal)
+            .then_some(id)
     }
 
     /// Returns the next step towards a cluster in which no lost member holds data; `None` if there is nothing to do now.

@@ -1,6 +1,6 @@
 //! Messages by which a node joins a cluster.
 
-use coterie_protocol::{Actor, NodeId};
+use coterie_protocol::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::change::Description;
@@ -44,8 +44,8 @@ pub struct JoinRequest {
 pub struct Joined {
     /// The present topology, in which the node is a member.
     pub topology: Topology,
-    /// Actor of the node: the tie-break between equal versions.
-    pub actor: Actor,
+    /// Incarnation of the node: the tie-break between equal versions.
+    pub incarnation: Incarnation,
 }
 
 /// Why a node may not join.

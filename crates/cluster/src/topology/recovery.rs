@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use coterie_order::{Choice, NodeSet, Sets, Standing, choose};
+use coterie_consensus::{Choice, NodeSet, Sets, Standing, choose};
 use coterie_protocol::{Epoch, NodeId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -158,7 +158,7 @@ impl Replicas {
             };
             return (all, remains);
         }
-        let sound = complete().filter(|(.., it)| !it.is_short);
+        let sound = complete().filter(|(.., it)| !it.may_have_lost_log);
         let sound: NodeSet = sound.fold(0, |bits, (_, bit, _)| bits | bit);
         // A write can be missing only if the other replicas were enough to acknowledge it.
         let mut majorities = self.sets.majorities();

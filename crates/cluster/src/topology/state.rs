@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use coterie_disk::wal::Durability;
-use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Quorum};
+use coterie_protocol::{ClusterId, DatabaseId, Epoch, Incarnation, NodeId, PartitionId, Quorum};
 use serde::{Deserialize, Serialize};
 
 use super::common::Common;
@@ -25,8 +25,8 @@ pub struct Topology {
     pub policies: BTreeMap<DatabaseId, Policy>,
     /// Policy of all other databases. The node that founded the cluster sets it first, from its settings.
     pub default_policy: Policy,
-    /// Highest actor that was assigned so far.
-    pub last_actor: Actor,
+    /// Highest incarnation that was assigned so far.
+    pub last_incarnation: Incarnation,
     /// Users, libraries and settings of the whole cluster.
     pub common: Arc<Common>,
 }
@@ -45,7 +45,7 @@ pub struct Member {
     /// Share of the partitions, relative to other nodes. 0 for none.
     pub weight: u32,
     /// Tie-break between equal versions, for versions that this node assigns.
-    pub actor: Actor,
+    pub incarnation: Incarnation,
     /// See [`MemberState`].
     pub state: MemberState,
 }
@@ -158,7 +158,7 @@ impl Topology {
             placements: Vec::new(),
             policies: BTreeMap::new(),
             default_policy: Policy::default(),
-            last_actor: Actor::default(),
+            last_incarnation: Incarnation::default(),
             common: Arc::default(),
         }
     }
@@ -170,8 +170,8 @@ impl Topology {
 
     /// Whether the cluster has ever had a second member.
     pub fn has_grown(&self) -> bool {
-        // The first member has actor 1.
-        self.last_actor > Actor(1)
+        // The first member has incarnation 1.
+        self.last_incarnation > Incarnation(1)
     }
 
     /// Returns the policy of a database.

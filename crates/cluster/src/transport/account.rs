@@ -4,13 +4,13 @@
 
 use std::net::SocketAddr;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::system::calls;
 use coterie_protocol::internal::{Reason, Refusal};
 
 /// Checks that the peer belongs to this process's account, which could read the data directory anyway.
 pub(super) async fn check_peer(own: SocketAddr, peer: SocketAddr) -> Result<(), Refusal> {
-    let message = match aside(move || calls().socket_owner(peer, own)).await {
+    let message = match offload(move || calls().socket_owner(peer, own)).await {
         Ok(Some(owner)) if owner == rustix::process::geteuid().as_raw() => return Ok(()),
         Ok(_) => {
             "without a cluster-secret, a node with client certificates or a password speaks only to nodes of its own account"

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
-use coterie_config::doors;
+use coterie_config::listen;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::datagram::{self, HEADER, Header, ReplayWindow};
 
@@ -57,8 +57,8 @@ impl Datagrams {
             match outlets.iter().position(|outlet| outlet.ip == ip) {
                 Some(place) => outlets.swap(0, place),
                 None => {
-                    let socket = doors::datagrams(SocketAddr::new(ip, 0))
-                        .map_err(|error| doors::wrong_source(ip, &error))?;
+                    let socket = listen::datagrams(SocketAddr::new(ip, 0))
+                        .map_err(|error| listen::wrong_source(ip, &error))?;
                     outlets.insert(0, Outlet { ip, socket });
                 }
             }
@@ -133,7 +133,7 @@ impl Datagrams {
         }
         let bytes = datagram::seal(&header, payload, &shared.secrets.load().first);
         let outlets = self.outlets.load_full().ok_or(DatagramError::Stopped)?;
-        let best = |outlet: &&Outlet| doors::can_leave(outlet.ip, address.ip());
+        let best = |outlet: &&Outlet| listen::can_leave(outlet.ip, address.ip());
         let possible = |outlet: &&Outlet| outlet.ip.is_ipv4() == address.is_ipv4();
         let outlet = outlets.iter().find(best);
         let outlet = outlet.or_else(|| outlets.iter().find(possible));

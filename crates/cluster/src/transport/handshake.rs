@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use coterie_base::strand::Socket;
 use coterie_base::test_hooks::TcpStream;
-use coterie_config::doors;
+use coterie_config::listen;
 use coterie_config::tls::Certificates;
 use coterie_protocol::internal::handshake::{
     Challenge, Hello, Introduction, IntroductionError, Purpose, Side, Transcript, clock_offset_ms,
@@ -76,7 +76,7 @@ async fn connect(shared: &Shared, address: SocketAddr) -> std::io::Result<TcpStr
     if let Some(wires) = &shared.options.wires {
         return Ok(wires.connect(address));
     }
-    let stream = doors::connect(shared.options.source, address).await?;
+    let stream = listen::connect(shared.options.source, address).await?;
     #[cfg(feature = "testing")]
     let stream = TcpStream::Real(stream);
     Ok(stream)

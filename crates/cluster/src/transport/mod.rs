@@ -45,8 +45,8 @@ use bytes::Bytes;
 use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lock::{RwLock, place};
 use coterie_base::strand::Strand;
-use coterie_base::supervision::lasting;
-use coterie_config::doors::{self, Door, local};
+use coterie_base::supervision::supervised;
+use coterie_config::listen::{self, ListenAddress, local};
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 pub use coterie_protocol::internal::{Reason, Refusal, Secret, Service};
 use coterie_protocol::{ClusterId, NodeId};
@@ -308,19 +308,19 @@ impl Transport {
         {
             let _inside = runtime.enter();
             let (watched, activity) = (strand.clone(), shared.activity.clone());
-            runtime.spawn(lasting("watch-links", move || {
+            runtime.spawn(supervised("watch-links", move || {
                 threads::watch(watched.clone(), activity.clone())
             }));
             let room = inbound::Room::new(&shared.options);
             for (tcp, udp) in open {
                 let listener = Arc::new(tokio::net::TcpListener::from_std(tcp)?);
                 let (inside, room) = (shared.clone(), room.clone());
-                strand.spawn(lasting("accept-nodes", move || {
+                strand.spawn(supervised("accept-nodes", move || {
                     inbound::listen(inside.clone(), listener.clone(), room.clone())
                 }));
                 let socket = Arc::new(tokio::net::UdpSocket::from_std(udp)?);
                 let inside = shared.clone();
-                runtime.spawn(lasting("datagrams", move || {
+                runtime.spawn(supervised("datagrams", move || {
                     datagrams::receive(inside.clone(), socket.clone())
                 }));
             }
@@ -411,7 +411,7 @@ impl Transport {
                 let link = Arc::new(Link::new(node, address, &self.shared));
                 place.insert(link.clone());
                 let shared = self.shared.clone();
-                self.spawn(lasting("link", move || {
+                self.spawn(supervised("link", move || {
                     link.clone().maintain(shared.clone())
                 }));
             }
@@ -504,18 +504,20 @@ impl Drop for Transport {
 }
 
 /// Opens sockets for TCP and UDP at each of these addresses. Port 0 stands for the port of the first address.
-fn open(doors: &[Door]) -> Result<Vec<(TcpListener, UdpSocket)>, StartError> {
+fn open(listen_addresses: &[ListenAddress]) -> Result<Vec<(TcpListener, UdpSocket)>, StartError> {
     let mut open: Vec<(TcpListener, UdpSocket)> = Vec::new();
-    for door in doors {
-        let mut door = *door;
+    for listen_address in listen_addresses {
+        let mut listen_address = *listen_address;
         let first = open.first().and_then(|(tcp, _)| tcp.local_addr().ok());
-        if let Some(first) = first.filter(|_| door.address.port() == 0) {
-            door.address.set_port(first.port());
+        if let Some(first) = first.filter(|_| listen_address.address.port() == 0) {
+            listen_address.address.set_port(first.port());
         }
-        let opened = door.open(bind).map_err(|source| StartError::Listen {
-            address: door.address,
-            source,
-        })?;
+        let opened = listen_address
+            .open(bind)
+            .map_err(|source| StartError::Listen {
+                address: listen_address.address,
+                source,
+            })?;
         open.extend(opened);
     }
     Ok(open)
@@ -525,8 +527,8 @@ fn open(doors: &[Door]) -> Result<Vec<(TcpListener, UdpSocket)>, StartError> {
 fn bind(address: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
     let mut attempt = 0;
     loop {
-        let tcp = doors::listen(address, BACKLOG)?;
-        match doors::datagrams(tcp.local_addr()?) {
+        let tcp = listen::listen(address, BACKLOG)?;
+        match listen::datagrams(tcp.local_addr()?) {
             Ok(udp) => return Ok((tcp, udp)),
             Err(error) if address.port() != 0 || attempt == PORT_ATTEMPTS => return Err(error),
             Err(_) => attempt += 1,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::clock::Clock;
-use coterie_config::doors::Door;
+use coterie_config::listen::ListenAddress;
 use coterie_config::tls::Certificates;
 use coterie_protocol::internal::{NEWEST_VERSION, OLDEST_VERSION, Secret, frame};
 use coterie_protocol::{ClusterId, NodeId, Partitions};
@@ -17,7 +17,7 @@ use super::Secrets;
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Addresses to listen on, with TCP and UDP on the same port. Without any, no other node can connect.
-    pub listen: Vec<Door>,
+    pub listen: Vec<ListenAddress>,
     /// Source address of outgoing connections and datagrams. `None`: the system chooses.
     pub source: Option<IpAddr>,
     /// Address that other nodes should dial. `None`: the first one that it listens on, or loopback if that is

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use coterie_base::offload::{aside, try_aside};
+use coterie_base::offload::{offload, try_offload};
 use coterie_base::text::plain;
 use coterie_config::acl::file::{Users, parse};
 use coterie_config::acl::{DEFAULT_USER, Dialect, User};
@@ -108,7 +108,7 @@ pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
 /// Replaces the users of the whole cluster by those of this node's file.
 async fn load_everywhere(proposer: Proposer, path: PathBuf) -> Result<(), CommandError> {
     let node = proposer.node.clone();
-    let users = try_aside(move || users_to_load(&node, &path)).await;
+    let users = try_offload(move || users_to_load(&node, &path)).await;
     let users = users
         .map_err(CommandError::err)?
         .map_err(CommandError::err)?;
@@ -127,7 +127,7 @@ async fn load_everywhere(proposer: Proposer, path: PathBuf) -> Result<(), Comman
     };
     proposer.agree(draft).await?;
     let node = proposer.node.clone();
-    aside(move || note_aclfile(&node)).await;
+    offload(move || note_aclfile(&node)).await;
     let _tried_again = edits::report(&proposer.node).await;
     Ok(())
 }
@@ -191,7 +191,7 @@ fn with_file(
     let node = call.node.clone();
     Ok(call.defer_ok(async move {
         let own = node.clone();
-        let worked = try_aside(move || work(&own, &path)).await;
+        let worked = try_offload(move || work(&own, &path)).await;
         let _tried_again = edits::report(&node).await;
         worked
             .map_err(CommandError::err)?

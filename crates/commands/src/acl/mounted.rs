@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::audit::{Event, Kind};
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::text::word;
 use coterie_config::Config;
 use coterie_config::acl::DEFAULT_USER;
@@ -75,10 +75,10 @@ pub async fn reload_users(node: Arc<Node>) {
     let (mut previous, mut handled) = (None, None);
     loop {
         let (paths, node) = (paths.clone(), node.clone());
-        let found = Some(aside(move || paths.map(|it| read(&it?).ok())).await);
+        let found = Some(offload(move || paths.map(|it| read(&it?).ok())).await);
         // A file may be half written unless two readings agree.
         if found == previous && found != handled {
-            if let Err(error) = aside(move || reload(&node)).await {
+            if let Err(error) = offload(move || reload(&node)).await {
                 tracing::warn!("the users could not be reloaded and are unchanged: {error}");
             }
             handled.clone_from(&found);

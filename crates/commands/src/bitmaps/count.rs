@@ -1,7 +1,7 @@
 //! Counting and finding bits: `BITCOUNT`, `BITPOS`.
 
 use coterie_base::simd::vectorized;
-use coterie_executor::{Call, CommandError, CommandResult, Haste};
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 
@@ -94,7 +94,7 @@ fn operands<'t>(
 
 /// `BITCOUNT`: returns the number of set bits.
 pub fn bitcount(call: &mut Call<'_, '_>) -> CommandResult {
-    let (request, haste) = (call.request, call.haste);
+    let (request, offload_policy) = (call.request, call.offload_policy);
     let range = match request.len() {
         3 => Err(CommandError::Syntax),
         _ => parse_range(request, 2, false),
@@ -106,7 +106,7 @@ pub fn bitcount(call: &mut Call<'_, '_>) -> CommandResult {
     // Clamping would turn two positions before the first byte into the first byte.
     let is_reversed = start < 0 && start > end;
     let range = resolve(start, end, unit, value.len()).filter(|_| !is_reversed);
-    haste.allow_bytes(range.map_or(0, BitRange::bytes))?;
+    offload_policy.allow_bytes(range.map_or(0, BitRange::bytes))?;
     let count = range.map_or(0, |range| count_ones(value, range));
     call.reply.integer(count as i64);
     Ok(())
@@ -135,7 +135,7 @@ fn count_ones(value: &[u8], BitRange { first, last }: BitRange) -> u64 {
 
 /// `BITPOS`: returns the position of the first set or clear bit.
 pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
-    let (request, haste) = (call.request, call.haste);
+    let (request, offload_policy) = (call.request, call.offload_policy);
     let bit = match parse_index(request.arg(2))? {
         0 => false,
         1 => true,
@@ -152,7 +152,7 @@ pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(-1);
         return Ok(());
     };
-    let found = match search(haste, value, bit, range)? {
+    let found = match search(offload_policy, value, bit, range)? {
         Some(at) => at as i64,
         // Without `end`, the string counts as followed by zeros.
         None if !bit && request.len() < 5 => range.last as i64 + 1,
@@ -164,13 +164,13 @@ pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// Like [`find`], but a long search is offloaded unless it ends early.
 fn search(
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     value: &[u8],
     bit: bool,
     range: BitRange,
 ) -> Result<Option<u64>, CommandError> {
     let mut found = None;
-    haste.search(range.bytes().div_ceil(BLOCK_BYTES), BLOCK_BYTES, |blocks| {
+    offload_policy.search(range.bytes().div_ceil(BLOCK_BYTES), BLOCK_BYTES, |blocks| {
         let last = range
             .last
             .min(range.first + (blocks * BLOCK_BYTES) as u64 * 8);

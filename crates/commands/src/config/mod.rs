@@ -10,7 +10,7 @@ mod table;
 pub mod unsaved;
 
 use coterie_base::events::EventClasses;
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_config::acl::DEFAULT_USER;
 use coterie_config::{Config, RewriteError, descriptors, service};
 use coterie_engine::tiering::{TierRefusal, TierSettings};
@@ -93,7 +93,7 @@ fn set_pairs(
         return agreed::set(call, pairs).map(Some);
     }
     if renewal.is_some() && call.transaction.is_none() {
-        call.session.haste.allow_files()?;
+        call.session.offload_policy.allow_files()?;
     }
     call.node.change_config(|current| {
         let config = changed(current, pairs)?;
@@ -137,7 +137,7 @@ fn check_tier_off(call: &mut Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Comma
         return Err(refused_tier(TierRefusal::InTransaction));
     }
     // The check waits for the lock of each partition.
-    call.session.haste.allow_files()?;
+    call.session.offload_policy.allow_files()?;
     let overhead = call.node.lasting_overhead();
     (call.node.engine.check_fit(&next, overhead)).map_err(refused_tier)
 }
@@ -186,7 +186,7 @@ fn rewrite(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
     Ok(call.defer_ok(async move {
         let own = node.clone();
-        let written = try_aside(move || write_file(&own)).await;
+        let written = try_offload(move || write_file(&own)).await;
         let _tried_again = edits::report(&node).await;
         written
             .map_err(|error| CommandError::err(format_args!("Rewriting config file: {error}")))?

@@ -1,6 +1,6 @@
 //! Hands a setting or a user back to the files: `COTERIE.CONFIG RESET`.
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_config::Config;
 use coterie_config::acl::DEFAULT_USER;
 use coterie_executor::admission::region::check_primary;
@@ -52,7 +52,7 @@ fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
             };
             proposer.agree(draft).await
         } else {
-            let done = try_aside(move || reset_here(&node, &items)).await;
+            let done = try_offload(move || reset_here(&node, &items)).await;
             done.unwrap_or_else(|error| Err(CommandError::err(error)))
         }
     })

@@ -171,7 +171,7 @@ fn greet(call: &mut Control<'_, '_>) {
     } else {
         reply.bulk(crate::report::mode(call.node).as_bytes());
         reply.bulk(b"role");
-        let follows = call.node.following.is_on() || ReplicaRole::of(call.node, kind).is_some();
+        let follows = call.node.inbound.is_on() || ReplicaRole::of(call.node, kind).is_some();
         reply.bulk(if follows { b"replica" } else { b"master" });
     }
     reply.bulk(b"modules");

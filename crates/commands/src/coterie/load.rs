@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_executor::admission::region::check_primary;
 use coterie_executor::call::size::OUT_OF_MEMORY;
 use coterie_executor::node::Node;
@@ -32,7 +32,7 @@ pub fn load(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let (node, file) = (call.node.clone(), call.request.arg(2).to_vec());
     Ok(call.defer_ok(async move {
         let for_thread = node.clone();
-        let stored = try_aside(move || store(&for_thread, &file)).await;
+        let stored = try_offload(move || store(&for_thread, &file)).await;
         let (log, is_synced) = (node.engine.log(), node.has_synced(&node.config.load()));
         let stored_until = Some(log.appended());
         let safe = Local {
@@ -84,7 +84,7 @@ fn refuse_foreign(items: &[Item<'_>]) -> CommandResult {
 /// Refuses further keys if writes have been stopped since the command began.
 fn check_writable(node: &Node) -> CommandResult {
     check_primary(node)?;
-    if node.following.is_on() {
+    if node.inbound.is_on() {
         return Err(CommandError::line(
             "READONLY The server has become a replica",
         ));

@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_executor::cluster::{ClusterView, Proposal};
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::NodeId;
@@ -71,7 +71,7 @@ pub fn restart(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let node = call.node.clone();
     Ok(call.defer_ok(async move {
         let checked = node.clone();
-        let obstacle = try_aside(move || checked.restart_obstacle()).await;
+        let obstacle = try_offload(move || checked.restart_obstacle()).await;
         match obstacle.unwrap_or_else(|error| Some(error.to_string())) {
             Some(why) => Err(CommandError::err(format_args!(
                 "The node would not start again: {why}"

@@ -58,7 +58,11 @@ pub fn get(call: &mut Control<'_, '_>) -> CommandResult {
 /// Returns whether a partition of this node merges a database: a change to `strict` waits for all replicas.
 fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
     let store = call.node.engine.store();
-    let Some(replication) = call.node.others().filter(|_| store.is_merging()) else {
+    let Some(replication) = call
+        .node
+        .others()
+        .filter(|_| store.has_eventual_databases())
+    else {
         return false;
     };
     let routes = replication.routes();
@@ -69,7 +73,9 @@ fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
     };
     let mut merges = false;
     for id in store.ids().filter(|id| replication.holds(*id)) {
-        (call.view()).look(id, database, &mut |half| merges |= half.is_replicated());
+        (call.view()).look(id, database, &mut |half| {
+            merges |= half.is_eventually_consistent()
+        });
     }
     merges
 }

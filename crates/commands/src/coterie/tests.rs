@@ -12,7 +12,7 @@ use coterie_executor::cluster::{ClusterView, Proposal};
 use coterie_executor::execute_one;
 use coterie_executor::node::Node;
 use coterie_executor::session::{Consistency, Session};
-use coterie_protocol::{Actor, DatabaseId, Epoch, Frame, OwnedRequest, RespVersion, frame};
+use coterie_protocol::{DatabaseId, Epoch, Frame, Incarnation, OwnedRequest, RespVersion, frame};
 
 use super::{consistency, node, policy};
 
@@ -104,7 +104,7 @@ fn clients_see_a_cluster_if_it_is_called_one_or_an_earlier_version_has_formed_it
         assert_ne!(called.text(line), refused, "{line}");
     }
     let mut left = made_up::view(1, 4);
-    topology(&mut left).last_actor = Actor(3);
+    topology(&mut left).last_incarnation = Incarnation(3);
     let of_earlier_version = |view| {
         let (server, _) = Server::in_cluster(view);
         let Ok(()) = server

@@ -149,7 +149,7 @@ fn write_member(view: &ClusterView, id: NodeId, member: &Member, reply: &mut Rep
     reply.bulk(b"weight");
     reply.integer(member.weight.into());
     reply.bulk(b"actor");
-    reply.integer(member.actor.0.into());
+    reply.integer(member.incarnation.0.into());
     reply.bulk(b"state");
     reply.bulk(match member.state {
         MemberState::Normal => b"normal",

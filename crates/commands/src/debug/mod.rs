@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coterie_base::clock::Clock;
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_config::DebugCommand;
 use coterie_disk::wal::checkpoint::Checkpoint;
 use coterie_engine::{Scope, Transaction};
@@ -153,7 +153,7 @@ fn sleep(call: &mut Control<'_, '_>) -> Outcome {
 fn allow_reads(call: &Control<'_, '_>) -> Result<bool, CommandError> {
     let may_read = call.node.engine.store().may_have_stubs();
     if may_read {
-        call.session.haste.allow_files()?;
+        call.session.offload_policy.allow_files()?;
     }
     Ok(may_read)
 }
@@ -203,7 +203,7 @@ fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
                         digest.update(&bucket.to_le_bytes());
                     }
                 }
-                if partition.is_ordered() {
+                if partition.is_linearizable_replica() {
                     match digest::digest_of_partition(partition, call.now_ms) {
                         Ok(keys) => digest.update(&keys.to_le_bytes()),
                         Err(error) => failure = Some(error),
@@ -301,7 +301,7 @@ fn reload(call: &mut Control<'_, '_>) -> Outcome {
             Some(checkpoint) => checkpoint.verify(),
             None => Ok(0),
         };
-        let verified = try_aside(verify).await.map_err(CommandError::err)?;
+        let verified = try_offload(verify).await.map_err(CommandError::err)?;
         verified.map(drop).map_err(CommandError::err)
     }))
 }
@@ -318,7 +318,7 @@ fn spill(call: &mut Control<'_, '_>) -> Outcome {
         None => engine.spill_all(),
     };
     Ok(call.defer_ok(async move {
-        let spilled = try_aside(work).await.map_err(CommandError::err)?;
+        let spilled = try_offload(work).await.map_err(CommandError::err)?;
         spilled.map_err(|it| CommandError::err(format_args!("values can't be moved to disk: {it}")))
     }))
 }

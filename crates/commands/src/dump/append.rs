@@ -3,7 +3,7 @@
 use coterie_base::events::EventClasses;
 use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::{Call, CommandError, CommandResult};
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use coterie_protocol::text::parse_u64;
 use coterie_store::effect::{Effect, Kind};
 use coterie_store::value::module::{self, Part, Partial};
@@ -27,13 +27,13 @@ impl Continuation {
         entry: Option<&Entry>,
         length: u64,
         part: coterie_rdb::Value,
-        actor: Actor,
+        incarnation: Incarnation,
     ) -> Result<Option<Self>, Mismatch> {
         let Some(entry) = entry else { return Ok(None) };
         let (found, value) = match (part, entry.list(), entry.stream()) {
             (coterie_rdb::Value::List(values), Some(list), _) => (
                 list.len(),
-                positioned(Some(list), values, actor).ok_or(Mismatch)?,
+                positioned(Some(list), values, incarnation).ok_or(Mismatch)?,
             ),
             (
                 coterie_rdb::Value::Elements {
@@ -154,9 +154,11 @@ pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
         let now_ms = call.transaction.now_ms();
         elements.retain(|(_, _, until)| until.is_none_or(|at| at > now_ms));
     }
-    let actor = call.transaction.actor();
+    let incarnation = call.transaction.incarnation();
     let entry = call.transaction.peek(database, key);
-    if let Some(more) = Continuation::new(entry, length, part, actor).map_err(CommandError::err)? {
+    if let Some(more) =
+        Continuation::new(entry, length, part, incarnation).map_err(CommandError::err)?
+    {
         let effects = more.effects(key);
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(database, &effects);

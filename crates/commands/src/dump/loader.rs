@@ -6,7 +6,7 @@ use coterie_disk::wal::{Log, NoRoom};
 use coterie_engine::{Moment, Scope, Transaction};
 use coterie_executor::call::bytes_max;
 use coterie_executor::node::Node;
-use coterie_protocol::{Actor, DatabaseId, PartitionId};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
 use coterie_rdb::exact;
 use coterie_rdb::file::{FileError, Item, Key};
 use coterie_store::effect::{Effect, StringEncoding};
@@ -123,7 +123,7 @@ impl<'n> KeyLoader<'n> {
                 ..self.moment
             };
             let mut transaction = engine.begin(scope, moment, &mut self.payload);
-            if transaction.is_limited() {
+            if transaction.is_clustered() {
                 return Err(NotLoaded::Clustered);
             }
             let share = key.announced / u64::from(engine.store().layout().count());
@@ -175,7 +175,7 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
                 .map_err(NotLoaded::Damaged);
         }
     };
-    let Some(value) = kept(value, now_ms, Actor::default()) else {
+    let Some(value) = kept(value, now_ms, Incarnation::default()) else {
         return Ok(Put::Expired);
     };
     let copied = Copied { value, expire_at };
@@ -202,7 +202,7 @@ fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Resu
         return Ok(effect.map_or(Put::Stored, |it| apply(transaction, log, key, &[it.0])));
     }
     let part = key.value().map_err(NotLoaded::Damaged)?;
-    let more = Continuation::new(entry, key.elements_before(), part, Actor::default())?;
+    let more = Continuation::new(entry, key.elements_before(), part, Incarnation::default())?;
     Ok(more.map_or(Put::Stored, |more| {
         apply(transaction, log, key, &more.effects(&key.name))
     }))

@@ -10,7 +10,7 @@ use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_config::Config;
 use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::{Call, CommandError, CommandResult, working_memory};
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use coterie_protocol::text::parse_i64;
 use coterie_rdb::AnyValue;
 use coterie_store::effect::{Effect, Kind, StringEncoding};
@@ -39,7 +39,7 @@ fn dump(call: &mut Call<'_, '_>) -> CommandResult {
         Some(entry) => {
             let bytes = match entry.module() {
                 Some(value) => {
-                    call.haste.allow_bytes(value.rdb_work())?;
+                    call.offload_policy.allow_bytes(value.rdb_work())?;
                     // The fields, their compressed form and the payload exist at once.
                     3 * value.encoded_bytes_max()
                 }
@@ -164,7 +164,8 @@ fn store(
         ttl => Some(ttl.wrapping_add(now_ms as i64)),
     };
     let is_over = expire_at.is_some_and(|at| at <= now_ms as i64);
-    let Some(value) = kept(value, now_ms, call.transaction.actor()).filter(|_| !is_over) else {
+    let Some(value) = kept(value, now_ms, call.transaction.incarnation()).filter(|_| !is_over)
+    else {
         return end(call, key, is_there);
     };
     let copied = Copied {
@@ -187,7 +188,7 @@ fn store(
 
 /// Handles an expiry in the past: nothing is restored, and the key to be replaced is deleted.
 fn end(call: &mut Call<'_, '_>, key: &[u8], is_there: bool) -> CommandResult {
-    if is_there || call.transaction.is_replicated() {
+    if is_there || call.transaction.is_eventually_consistent() {
         call.transaction
             .apply(call.database, &Effect::Delete { key });
     }
@@ -199,7 +200,7 @@ fn end(call: &mut Call<'_, '_>, key: &[u8], is_there: bool) -> CommandResult {
 }
 
 /// Converts a decoded value to its stored form; `None` for a hash whose fields have all expired.
-pub(crate) fn kept(value: AnyValue, now_ms: u64, actor: Actor) -> Option<Value> {
+pub(crate) fn kept(value: AnyValue, now_ms: u64, incarnation: Incarnation) -> Option<Value> {
     let value = match value {
         AnyValue::Core(value) => value,
         AnyValue::Module(it) => return Some(Value::Module(it.data_type().tag(), it.encoded())),
@@ -209,7 +210,7 @@ pub(crate) fn kept(value: AnyValue, now_ms: u64, actor: Actor) -> Option<Value> 
             let encoding = StringEncoding::of(&value);
             Value::String(value, encoding)
         }
-        coterie_rdb::Value::List(values) => positioned(None, values, actor)?,
+        coterie_rdb::Value::List(values) => positioned(None, values, incarnation)?,
         coterie_rdb::Value::Elements {
             kind,
             mut elements,
@@ -219,12 +220,12 @@ pub(crate) fn kept(value: AnyValue, now_ms: u64, actor: Actor) -> Option<Value> 
             if elements.is_empty() && kind == Kind::Hash {
                 return None;
             }
-            // Only replicas that merge have an actor, and can keep siblings.
+            // Only replicas that merge have an incarnation, and can keep siblings.
             let fields = elements
                 .iter()
                 .map(|(field, value, _)| (&field[..], &value[..]));
             if kind == Kind::Hash
-                && actor == Actor::default()
+                && incarnation == Incarnation::default()
                 && let Some(newest) = siblings::newest(fields)
             {
                 return Some(Value::String(newest.to_vec(), StringEncoding::of(newest)));
@@ -235,10 +236,14 @@ pub(crate) fn kept(value: AnyValue, now_ms: u64, actor: Actor) -> Option<Value> 
 }
 
 /// Gives values their positions at the end of a list; `None` if its elements would have to move.
-fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) -> Option<Value> {
+fn positioned(
+    list: Option<ListView<'_>>,
+    values: Vec<Vec<u8>>,
+    incarnation: Incarnation,
+) -> Option<Value> {
     let end = list.map_or(0, |list| list.len());
     // Positions do not depend on values, so those need not be copied.
-    let changes = insert_changes(list, end, &vec![&[][..]; values.len()], actor);
+    let changes = insert_changes(list, end, &vec![&[][..]; values.len()], incarnation);
     let mut elements = Vec::with_capacity(values.len());
     let mut values = values.into_iter();
     for change in changes {
@@ -253,7 +258,8 @@ fn positioned(list: Option<ListView<'_>>, values: Vec<Vec<u8>>, actor: Actor) ->
 /// Decodes a payload. A short one can have enough elements to make the command a long one.
 fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation), CommandError> {
     // An offloaded request starts over, so a payload that is likely to take long is not decoded first.
-    call.haste.allow_bytes(PAYLOAD_PASSES * payload.len())?;
+    call.offload_policy
+        .allow_bytes(PAYLOAD_PASSES * payload.len())?;
     let verified = coterie_rdb::verified(payload).map_err(CommandError::err)?;
     let memory = call
         .node
@@ -284,11 +290,12 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
                 tag => call.allow_type(tag)?,
             }
             check_allocation(call.node, call.transaction, module.allocated_bytes())?;
-            call.haste.allow_bytes(module.encoded_bytes_max())?;
+            call.offload_policy
+                .allow_bytes(module.encoded_bytes_max())?;
             return Ok((value, memory));
         }
     };
-    call.haste.allow_elements(match core {
+    call.offload_policy.allow_elements(match core {
         coterie_rdb::Value::String(_) => 0,
         coterie_rdb::Value::List(values) => values.len(),
         coterie_rdb::Value::Elements {

@@ -1,7 +1,7 @@
 //! Calls functions: `FCALL`, `FCALL_RO`.
 
 use coterie_executor::CommandError;
-use coterie_executor::local::transaction::Unit;
+use coterie_executor::local::transaction::ClientTransaction;
 use coterie_lua::{Ended, Host};
 use coterie_protocol::Request;
 
@@ -10,29 +10,29 @@ use crate::scripts::{checked_count, run_in};
 
 /// `FCALL`
 pub fn fcall(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    call(unit, request, false, out)
+    call(transaction, request, false, out)
 }
 
 /// `FCALL_RO`
 pub fn fcall_ro(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    call(unit, request, true, out)
+    call(transaction, request, true, out)
 }
 
 fn call(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     is_read_only: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    let node = unit.node().clone();
+    let node = transaction.node().clone();
     let libraries = node.functions.libraries();
     let found = libraries.find(request.arg(1));
     let (library, function) = found.ok_or(CommandError::line("ERR Function not found"))?;
@@ -41,7 +41,7 @@ fn call(
     let words: Vec<&[u8]> = request.iter().skip(3).collect();
     let noted = node.functions.note(&function.name, request);
     let ran = run_in(
-        unit,
+        transaction,
         request,
         (Some(function.flags), is_read_only),
         out,

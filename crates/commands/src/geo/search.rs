@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::WorkingSet;
 use coterie_executor::{Call, CommandError, CommandResult};
@@ -82,7 +82,7 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
             set,
             &shape,
             selection.count.filter(|_| selection.any),
-            call.haste,
+            call.offload_policy,
             memory,
         )?,
         _ => Vec::new(),
@@ -91,7 +91,7 @@ fn search(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     if let Some(order) = selection.order.or(is_limited.then_some(Order::Ascending)) {
         keep_first(&mut found, order, selection.count.unwrap_or(usize::MAX));
     }
-    call.haste
+    call.offload_policy
         .allow_bytes(found.iter().map(|it| it.member.len()).sum())?;
     let Some(destination) = selection.destination else {
         write(call.reply, call.node.doubles(), &selection, &found);
@@ -134,7 +134,7 @@ fn find<'a>(
     set: SortedSetView<'a>,
     shape: &Shape<'_>,
     limit: Option<usize>,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     memory: &mut WorkingSet<'_>,
 ) -> Result<Vec<Found<'a>>, CommandError> {
     let ranks: Vec<_> = cells(shape)
@@ -159,7 +159,7 @@ fn find<'a>(
     // The vector may have just doubled, and sorting it takes a buffer.
     let reserved = |found| memory.grow(2 * size_of_val(&found)).map(|()| found);
     let (mut found, limit) = (Vec::new(), limit.unwrap_or(usize::MAX));
-    haste.search(candidates.saturating_mul(shape.effort()), 0, |effort| {
+    offload_policy.search(candidates.saturating_mul(shape.effort()), 0, |effort| {
         let places = members.take(effort / shape.effort()).filter_map(within);
         found = places.take(limit).map(reserved).collect::<Result<_, _>>()?;
         Ok(found.len() == limit)

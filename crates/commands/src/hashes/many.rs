@@ -12,7 +12,7 @@ use super::{hash, hash_of, set_fields};
 pub fn hset(call: &mut Call<'_, '_>) -> CommandResult {
     check_pairs(call, "hset")?;
     let fields = call.request.iter().skip(2).step_by(2);
-    let merges = call.transaction.is_replicated();
+    let merges = call.transaction.is_eventually_consistent();
     let missing = match hash(call)? {
         _ if !merges => 0,
         Some(hash) => count_distinct(fields.filter(|field| hash.value(field).is_none())),
@@ -70,7 +70,8 @@ pub fn hmget(call: &mut Call<'_, '_>) -> CommandResult {
     for field in call.request.iter().skip(2) {
         match hash.and_then(|hash| hash.value(field)) {
             Some(value) => {
-                call.haste.allow_bytes(call.reply.len() + value.len())?;
+                call.offload_policy
+                    .allow_bytes(call.reply.len() + value.len())?;
                 call.reply.bulk(&value);
             }
             None => call.reply.null(),
@@ -83,7 +84,7 @@ pub fn hmget(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn hdel(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let (mut effects, mut found) = (Vec::new(), 0);
     let (wants_fields, mut deleted) = (call.transaction.wants_fields(), Vec::new());
     let hash = hash(call)?;
@@ -94,7 +95,7 @@ pub fn hdel(call: &mut Call<'_, '_>) -> CommandResult {
         found += i64::from(is_here);
         deleted.extend((is_here && wants_fields).then_some(field));
         // In a replicated database, missing fields are deleted too: another replica may have them already.
-        if is_here || is_replicated {
+        if is_here || is_eventually_consistent {
             let (kind, element) = (Kind::Hash, field);
             effects.push(Effect::ElementDelete { kind, key, element });
         }

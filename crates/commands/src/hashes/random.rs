@@ -12,7 +12,7 @@ pub fn hrandfield(call: &mut Call<'_, '_>) -> CommandResult {
     let hash = hash_of(entry)?;
     answer(
         call.reply,
-        (call.node, call.haste),
+        (call.node, call.offload_policy),
         hash,
         choice,
         |reply, value| {

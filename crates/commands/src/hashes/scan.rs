@@ -26,7 +26,7 @@ pub fn hscan(call: &mut Call<'_, '_>) -> CommandResult {
     elements(
         call.request,
         Kind::Hash,
-        (call.node, call.haste),
+        (call.node, call.offload_policy),
         call.reply,
         walk,
     )

@@ -11,7 +11,7 @@ pub fn hget(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     match hash_of(entry)?.and_then(|hash| hash.value(field)) {
         Some(value) => {
-            call.haste.allow_bytes(value.len())?;
+            call.offload_policy.allow_bytes(value.len())?;
             call.reply.bulk(&value);
         }
         None => call.reply.null(),

@@ -154,7 +154,7 @@ pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
         .fields
         .step_by(2)
         .map(|at| (request.arg(at), request.arg(at + 1)));
-    let merges = call.transaction.is_replicated();
+    let merges = call.transaction.is_eventually_consistent();
     let hash = hash(call)?;
     let having = |field: &[u8]| hash.filter(|hash| hash.value(field).is_some());
     let fails = |must_exist| {
@@ -231,7 +231,7 @@ fn get(call: &mut Call<'_, '_>, fields: &[&[u8]], expiry: Expiry) -> CommandResu
             continue;
         };
         bytes += value.len();
-        call.haste.allow_bytes(bytes)?;
+        call.offload_policy.allow_bytes(bytes)?;
         check_reply(call.node, bytes)?;
         call.reply.bulk(&value);
         let change = match expiry {

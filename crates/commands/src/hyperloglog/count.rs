@@ -53,7 +53,7 @@ fn note_estimate(call: &mut Call<'_, '_>, key: &[u8], estimate: u64) {
         offset: offset as u64,
         bytes: &bytes,
     };
-    if !call.transaction.is_replicated()
+    if !call.transaction.is_eventually_consistent()
         && call.transaction.is_led()
         && !call.transaction.is_sealed()
         && call.reserve(&[effect], 0).is_ok()

@@ -74,14 +74,15 @@ pub fn pfadd(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// Stores a sketch at a key and keeps the expiry. The key must hold a sketch or nothing.
 fn keep(call: &mut Call<'_, '_>, key: &[u8], sketch: &[u8]) -> CommandResult {
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let entry = call.transaction.find(call.database, key);
     // An unchanged sketch is written too if it does not yet count as edited in place, which `OBJECT ENCODING` shows (`raw`).
-    let is_edited = |entry: &Entry| entry.encoding() == StringEncoding::Raw || is_replicated;
+    let is_edited =
+        |entry: &Entry| entry.encoding() == StringEncoding::Raw || is_eventually_consistent;
     if entry.is_some_and(|it| is_edited(it) && it.value() == sketch) {
         return Ok(());
     }
-    if !is_replicated {
+    if !is_eventually_consistent {
         let expire_at = entry.and_then(Entry::expire_at);
         return rewrite(call, key, sketch, expire_at, 0);
     }

@@ -36,7 +36,7 @@ pub use source::{Source, begins_with_snapshot};
 ///
 /// # Errors
 /// The files are damaged, or more would be lost than is accepted.
-pub fn load_aside(
+pub fn load_offloaded(
     source: &Source,
     (scratch, databases): (&Path, u32),
     memory_bytes: u64,

@@ -67,9 +67,9 @@ pub fn batch(call: &mut Call<'_, '_>) -> CommandResult {
         let plan = Plan::of(call, operation)?;
         // Old values are digested for conditions, and copied for a rollback.
         old_bytes += plan.old_bytes;
-        call.haste.allow_bytes(old_bytes)?;
+        call.offload_policy.allow_bytes(old_bytes)?;
         match operation.action {
-            Action::Put(value) => call.reply.bulk(&digest_of(value, call.haste)?),
+            Action::Put(value) => call.reply.bulk(&digest_of(value, call.offload_policy)?),
             Action::Delete | Action::Check => call.reply.integer(plan.existed.into()),
         }
         plans.push(plan);

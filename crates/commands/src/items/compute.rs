@@ -1,6 +1,6 @@
 //! Calls compute functions: `ITEM.CALL` and `ITEM.CALL_RO`.
 
-use coterie_executor::local::transaction::Unit;
+use coterie_executor::local::transaction::ClientTransaction;
 use coterie_executor::{CommandError, CommandResult};
 use coterie_lua::{Computation, Ended, Host, LogLevel};
 use coterie_protocol::{Request, RespVersion};
@@ -15,27 +15,35 @@ const TOO_LARGE: &[u8] = b"COMPUTE The result is larger than a reply may be";
 const ELEMENTS_PER_ITEM: usize = 8;
 
 /// `ITEM.CALL`
-pub fn call(unit: &mut Unit<'_>, request: Request<'_>, out: &mut Vec<u8>) -> CommandResult {
-    compute(unit, request, false, out)
+pub fn call(
+    transaction: &mut ClientTransaction<'_>,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> CommandResult {
+    compute(transaction, request, false, out)
 }
 
 /// `ITEM.CALL_RO`
-pub fn call_ro(unit: &mut Unit<'_>, request: Request<'_>, out: &mut Vec<u8>) -> CommandResult {
-    compute(unit, request, true, out)
+pub fn call_ro(
+    transaction: &mut ClientTransaction<'_>,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> CommandResult {
+    compute(transaction, request, true, out)
 }
 
 fn compute(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     is_read_only: bool,
     out: &mut Vec<u8>,
 ) -> CommandResult {
-    let (node, name, key) = (unit.node(), request.arg(1), request.arg(2));
+    let (node, name, key) = (transaction.node(), request.arg(1), request.arg(2));
     let (selection, arguments) = parse(request)?;
     let libraries = node.functions.libraries();
     let (script, id) = functions::find(&libraries, name)?;
     let (after, limit) = (selection.after, selection.limit.unwrap_or(usize::MAX));
-    allow_walk(unit, key, &selection, limit)?;
+    allow_walk(transaction, key, &selection, limit)?;
     let options = selection.fixed_options();
     let computation = Computation {
         id,
@@ -49,7 +57,7 @@ fn compute(
     };
     let (_running, mut failure) = (node.functions.note(name, request), None);
     run_in(
-        unit,
+        transaction,
         request,
         (None, is_read_only),
         out,
@@ -87,22 +95,24 @@ fn parse(request: Request<'_>) -> Result<(Selection<'_>, Vec<&[u8]>), CommandErr
 
 /// Makes a long command of a call with many items, before it has walked any.
 fn allow_walk(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     key: &[u8],
     selection: &Selection<'_>,
     limit: usize,
 ) -> CommandResult {
-    let database = unit.session().origin.database;
+    let database = transaction.session().origin.database;
     // The coordinator of a distributed transaction has no data, and a thread for each script.
-    if unit.remote.is_some() {
+    if transaction.remote.is_some() {
         return Ok(());
     }
-    unit.load(key)?;
-    if let Some(hash) = unit.transaction().find(database, key).and_then(Entry::hash) {
+    transaction.load(key)?;
+    if let Some(hash) = transaction.data().find(database, key).and_then(Entry::hash) {
         let count = hash.count_at_most(&selection.range()).min(limit);
         let bytes = count * hash.element_bytes();
-        unit.haste().allow_elements(count * ELEMENTS_PER_ITEM)?;
-        unit.haste().allow_bytes(bytes)?;
+        transaction
+            .offload_policy()
+            .allow_elements(count * ELEMENTS_PER_ITEM)?;
+        transaction.offload_policy().allow_bytes(bytes)?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Parses an operation on one item, and checks its conditions.
 
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::{CommandError, CommandResult};
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::{parse_i64, parse_u64};
@@ -113,10 +113,17 @@ impl<'a> Operation<'a> {
     }
 
     /// Checks the conditions against the item's value and its key's version.
-    pub fn check(&self, value: Option<&[u8]>, version: u64, haste: &Haste) -> CommandResult {
+    pub fn check(
+        &self,
+        value: Option<&[u8]>,
+        version: u64,
+        offload_policy: &OffloadPolicy,
+    ) -> CommandResult {
         let wanted = &self.conditions;
         let compared = value.filter(|_| wanted.etag.or(wanted.other_etag).is_some());
-        let etag = compared.map(|it| digest_of(it, haste)).transpose()?;
+        let etag = compared
+            .map(|it| digest_of(it, offload_policy))
+            .transpose()?;
         let matches = |given: &[u8]| etag.is_some_and(|it| given.eq_ignore_ascii_case(&it));
         let cause = match value {
             Some(_) if wanted.exists == Some(false) => "exists already",

@@ -1,6 +1,6 @@
 //! Reads items: `ITEM.GET` and `ITEM.RANGE`.
 
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::ReplyWriter;
 use coterie_store::Field;
@@ -26,16 +26,16 @@ fn write_items(
     reply: &mut ReplyWriter<'_>,
     items: &[Field<'_>],
     version: u64,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
 ) -> CommandResult {
     let mut digits = itoa::Buffer::new();
     let version = digits.format(version).as_bytes();
     for item in items {
-        haste.allow_bytes(item.name.len() + item.value.len())?;
+        offload_policy.allow_bytes(item.name.len() + item.value.len())?;
         reply.array(5);
         reply.bulk(&item.name);
         reply.bulk(&item.value);
-        reply.bulk(&digest_of(&item.value, haste)?);
+        reply.bulk(&digest_of(&item.value, offload_policy)?);
         reply.bulk(version);
         write_expiry(reply, item.expire_at);
     }
@@ -47,7 +47,7 @@ pub fn get(call: &mut Call<'_, '_>) -> CommandResult {
     let range_key = call.request.arg(2);
     let entry = call.transaction.get(call.database, call.request.arg(1));
     match hash_of(entry)?.and_then(|hash| hash.field(range_key)) {
-        Some(item) => write_items(call.reply, &[item], version_of(entry), call.haste)?,
+        Some(item) => write_items(call.reply, &[item], version_of(entry), call.offload_policy)?,
         None => call.reply.null(),
     }
     Ok(())
@@ -76,7 +76,7 @@ pub fn range(call: &mut Call<'_, '_>) -> CommandResult {
         None => call.reply.null(),
     }
     call.reply.array(page.len());
-    write_items(call.reply, page, version_of(entry), call.haste)
+    write_items(call.reply, page, version_of(entry), call.offload_policy)
 }
 
 /// Builds the order index of a large hash, if that fits into `maxmemory`. Otherwise each page reads all fields.
@@ -84,7 +84,7 @@ fn prepare_index(call: &mut Call<'_, '_>, key: &[u8]) -> CommandResult {
     if let Some(hash) = hash_of(call.transaction.get(call.database, key))?
         && let Some(bytes) = hash.missing_index_bytes()
     {
-        call.haste.allow_elements(hash.len())?;
+        call.offload_policy.allow_elements(hash.len())?;
         if call.node.has_memory_for(&call.node.config.load(), bytes) {
             call.transaction.index_order(call.database, key);
         }

@@ -23,11 +23,14 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     pub fn of(call: &mut Call<'_, '_>, operation: &Operation<'a>) -> Result<Self, CommandError> {
         let (kind, key, element) = (Kind::Hash, operation.key, operation.range_key);
-        let (now_ms, merges) = (call.transaction.now_ms(), call.transaction.is_replicated());
+        let (now_ms, merges) = (
+            call.transaction.now_ms(),
+            call.transaction.is_eventually_consistent(),
+        );
         let entry = call.transaction.get(call.database, key);
         let old = hash_of(entry)?.and_then(|hash| hash.field(element));
         let value = old.as_ref().map(|it| &it.value[..]);
-        operation.check(value, version_of(entry), call.haste)?;
+        operation.check(value, version_of(entry), call.offload_policy)?;
         let (expire_at, sets_expiry) = match operation.expiry {
             Some(Expiry::At(at, _)) => (Some(at), true),
             Some(Expiry::Keep) => (old.and_then(|it| it.expire_at), false),
@@ -87,7 +90,7 @@ fn execute<'c>(
 /// `ITEM.PUT`: stores an item. Returns its ETag, its key's version, its expiry, and whether it is new.
 pub fn put(call: &mut Call<'_, '_>) -> CommandResult {
     let value = call.request.arg(3);
-    let etag = digest_of(value, call.haste)?;
+    let etag = digest_of(value, call.offload_policy)?;
     let plan = execute(call, Action::Put(value), 4)?;
     call.reply.array(4);
     call.reply.bulk(&etag);

@@ -11,7 +11,8 @@ use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::node::Node;
 use coterie_executor::reply::limit;
 use coterie_executor::{
-    Call, CommandError, CommandResult, Control, Haste, table as command_table, working_memory,
+    Call, CommandError, CommandResult, Control, OffloadPolicy, table as command_table,
+    working_memory,
 };
 use coterie_json::commands::{self, Change, Documents, Error, Growth, Handler, Write};
 use coterie_json::{Budget, Document, Exhausted, JsonType};
@@ -75,7 +76,7 @@ fn run_on(
         // This counts the hit or miss and the use of the key, which `find` does not.
         call.transaction.get(call.database, request.arg(key));
     }
-    let is_shared = matches!(call.haste, Haste::Shared);
+    let is_shared = matches!(call.offload_policy, OffloadPolicy::Shared);
     let budget = match is_shared {
         true => Budget::short(),
         false => Budget::full()

@@ -24,7 +24,7 @@ fn del(call: &mut Call<'_, '_>) -> CommandResult {
     for key in call.request.iter().skip(1) {
         let is_here = call.transaction.peek(call.database, key).is_some();
         // In a replicated database, missing keys are deleted too: another replica may have them already.
-        if is_here || call.transaction.is_replicated() {
+        if is_here || call.transaction.is_eventually_consistent() {
             call.transaction
                 .apply(call.database, &Effect::Delete { key });
         }

@@ -21,7 +21,7 @@ type Name<'k> = (DatabaseId, &'k [u8]);
 /// Moves the value and expiry of a key in the session's database to another key.
 pub fn move_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> CommandResult {
     let (entry, source) = (find(call, from)?, (call.database, from));
-    let is_large = entry.allocated_bytes() + entry.cold_shelf_bytes() > REWRITTEN_BYTES_MAX.get();
+    let is_large = entry.allocated_bytes() + entry.cold_page_bytes() > REWRITTEN_BYTES_MAX.get();
     if is_large
         && !entry.is_stub()
         && !entry.is_partial()
@@ -29,13 +29,13 @@ pub fn move_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> Command
     {
         // Redis replicas get the whole value.
         if call.transaction.partitions().any(|it| it.is_tapped()) {
-            call.haste.allow_bytes(entry.allocated_bytes())?;
+            call.offload_policy.allow_bytes(entry.allocated_bytes())?;
         }
         call.reserve_bytes(name_bytes(from, to))?;
         call.transaction.move_by_name(source, to);
         return Ok(());
     }
-    call.haste.allow_bytes(entry.allocated_bytes())?;
+    call.offload_policy.allow_bytes(entry.allocated_bytes())?;
     // Only a move may do this, since two keys must not go on sharing their derived state.
     let is_huge = entry
         .module()
@@ -77,7 +77,7 @@ fn reserve_second_copy(
 /// Gives another key the value and expiry of a key in the session's database.
 pub fn copy_value(call: &mut Call<'_, '_>, from: &[u8], to: Name<'_>) -> CommandResult {
     let entry = find(call, from)?;
-    call.haste.allow_bytes(entry.allocated_bytes())?;
+    call.offload_policy.allow_bytes(entry.allocated_bytes())?;
     let growth = match entry.module() {
         Some(value) => value.allocated_bytes(),
         None if entry.is_in_memory() => entry.allocated_bytes(),
@@ -104,7 +104,7 @@ fn name_bytes(from: &[u8], to: Name<'_>) -> usize {
 
 fn is_mostly_cold(call: &Call<'_, '_>, entry: &Entry) -> bool {
     let limit = || (call.node.config.load().maxmemory / 32).clamp(2 << 20, LOGGED_BYTES_MAX);
-    entry.has_cold_shelves() && entry.cold_shelf_bytes() as u64 > limit()
+    entry.has_cold_pages() && entry.cold_page_bytes() as u64 > limit()
 }
 
 fn can_copy(call: &Call<'_, '_>, entry: &Entry, to: Name<'_>) -> bool {

@@ -44,13 +44,13 @@ pub fn lrem(call: &mut Call<'_, '_>) -> CommandResult {
         Ok(0) | Err(_) => usize::MAX,
         Ok(limit) => limit,
     };
-    let (loader, haste) = (call.loader(), call.haste);
+    let (loader, offload_policy) = (call.loader(), call.offload_policy);
     let end = if count < 0 { End::Right } else { End::Left };
     let (mut positions, mut memory, mut reserved) =
         (Vec::new(), WorkingSet::new(call.node), Ok(()));
     if let Some(list) = list(call)? {
         for_each_match(
-            (loader, haste),
+            (loader, offload_policy),
             list,
             value,
             (end, usize::MAX),
@@ -101,15 +101,15 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
         () if place.eq_ignore_ascii_case(b"after") => 1,
         () => return Err(CommandError::Syntax),
     };
-    let (loader, haste) = (call.loader(), call.haste);
-    let actor = call.transaction.actor();
+    let (loader, offload_policy) = (call.loader(), call.offload_policy);
+    let incarnation = call.transaction.incarnation();
     let Some(list) = list_of(call.transaction.get(call.database, key))? else {
         call.reply.integer(0);
         return Ok(());
     };
     let mut found = None;
     for_each_match(
-        (loader, haste),
+        (loader, offload_policy),
         list,
         pivot,
         (End::Left, usize::MAX),
@@ -124,7 +124,7 @@ pub fn linsert(call: &mut Call<'_, '_>) -> CommandResult {
     };
     let length = list.len();
     list.load_for_insertion(index + behind, |indices| loader.load_at(list, indices))?;
-    let changes = insert_changes(Some(list), index + behind, &[value], actor);
+    let changes = insert_changes(Some(list), index + behind, &[value], incarnation);
     let effects: Vec<Effect<'_>> = changes.iter().map(|change| change.to_effect(key)).collect();
     call.reserve(&effects, 0)?;
     call.transaction.apply_all(call.database, &effects);

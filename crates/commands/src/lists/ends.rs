@@ -1,15 +1,15 @@
 //! Commands on the ends of a list: `LPUSH`, `LPOP` and similar ones.
 
 use coterie_base::events::EventClasses;
-use coterie_executor::call::offload_policy::Haste;
-use coterie_executor::cold::shelves::Loader;
+use coterie_executor::call::offload_policy::OffloadPolicy;
+use coterie_executor::cold::pages::Loader;
 use coterie_executor::node::Node;
 use coterie_executor::offload::BULK_BYTES;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::check_reply;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{Actor, ReplyWriter, Request};
+use coterie_protocol::{Incarnation, ReplyWriter, Request};
 use coterie_store::effect::Effect;
 use coterie_store::{ListChange, ListView, Position, Weighed, insert_changes};
 use smallvec::SmallVec;
@@ -40,7 +40,7 @@ pub fn rpushx(call: &mut Call<'_, '_>) -> CommandResult {
 
 fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> CommandResult {
     let request = call.request;
-    let actor = call.transaction.actor();
+    let incarnation = call.transaction.incarnation();
     let list = list(call)?;
     if list.is_none() && must_exist {
         call.reply.integer(0);
@@ -48,7 +48,7 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
     }
     let length = list.map_or(0, ListView::len);
     let (key, count) = (request.arg(1), request.len() - 2);
-    let beyond = |list: ListView<'_>| list.position_beyond(end == End::Left, actor);
+    let beyond = |list: ListView<'_>| list.position_beyond(end == End::Left, incarnation);
     if let Some(position) = list.filter(|_| count == 1).and_then(beyond) {
         // The usual push needs no list of changes.
         let change = ListChange::Set(position, request.arg(2).into());
@@ -60,7 +60,7 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
         if end == End::Left {
             values.reverse();
         }
-        let changes = changes_at(list, end, &values, actor);
+        let changes = changes_at(list, end, &values, incarnation);
         apply_push(call, key, end, &changes)?;
     }
     call.reply.integer((length + count) as i64);
@@ -69,9 +69,9 @@ fn push_arguments(call: &mut Call<'_, '_>, end: End, must_exist: bool) -> Comman
 
 /// Inserts values, in this order, at an end of the list at a key. The key must hold a list or nothing.
 pub fn push(call: &mut Call<'_, '_>, key: &[u8], end: End, values: &[&[u8]]) -> CommandResult {
-    let actor = call.transaction.actor();
+    let incarnation = call.transaction.incarnation();
     let list = list_of(call.transaction.peek(call.database, key))?;
-    let changes = changes_at(list, end, values, actor);
+    let changes = changes_at(list, end, values, incarnation);
     apply_push(call, key, end, &changes)
 }
 
@@ -79,13 +79,13 @@ fn changes_at<'v>(
     list: Option<ListView<'_>>,
     end: End,
     values: &[&'v [u8]],
-    actor: Actor,
+    incarnation: Incarnation,
 ) -> SmallVec<ListChange<'v>, 1> {
     let index = match end {
         End::Left => 0,
         End::Right => list.map_or(0, ListView::len),
     };
-    insert_changes(list, index, values, actor)
+    insert_changes(list, index, values, incarnation)
 }
 
 fn apply_push(
@@ -140,7 +140,13 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
     if let Some(count) = count {
         return pop_many(call, key, end, count);
     }
-    let position = write_end(call.reply, (call.node, call.haste), loader, list, end)?;
+    let position = write_end(
+        call.reply,
+        (call.node, call.offload_policy),
+        loader,
+        list,
+        end,
+    )?;
     call.reserve_for_reply()?;
     remove_end(call, key, end, position);
     Ok(())
@@ -158,7 +164,13 @@ fn request_name(end: End) -> &'static str {
 pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
     let loader = call.loader();
     let list = list_of(call.transaction.peek(call.database, key))?;
-    let position = write_end(call.reply, (call.node, call.haste), loader, list, end)?;
+    let position = write_end(
+        call.reply,
+        (call.node, call.offload_policy),
+        loader,
+        list,
+        end,
+    )?;
     call.reserve_for_reply()?;
     remove_end(call, key, end, position);
     Ok(())
@@ -167,7 +179,7 @@ pub fn pop_one(call: &mut Call<'_, '_>, key: &[u8], end: End) -> CommandResult {
 /// Writes the value at an end of a list, or null. Returns its position.
 fn write_end(
     reply: &mut ReplyWriter<'_>,
-    (node, haste): (&Node, &Haste),
+    (node, offload_policy): (&Node, &OffloadPolicy),
     loader: Loader<'_>,
     list: Option<ListView<'_>>,
     end: End,
@@ -176,7 +188,7 @@ fn write_end(
         reply.null();
         return Ok(None);
     };
-    haste.allow_bytes(value.len())?;
+    offload_policy.allow_bytes(value.len())?;
     check_reply(node, value.len())?;
     reply.bulk(&value);
     Ok(Some(position))
@@ -200,7 +212,7 @@ pub fn pop_many(call: &mut Call<'_, '_>, key: &[u8], end: End, count: usize) -> 
         return Ok(());
     };
     let count = count.min(list.len());
-    call.haste.allow_part(list, count)?;
+    call.offload_policy.allow_part(list, count)?;
     check_reply(call.node, count * list.element_bytes())?;
     let indices = end.indices(count, list.len());
     loader.load_next(list, indices.clone(), end.inward())?;

@@ -1,7 +1,7 @@
 //! Commands that read lists: `LLEN`, `LRANGE`, `LINDEX`, `LPOS`.
 
-use coterie_executor::call::offload_policy::Haste;
-use coterie_executor::cold::shelves::{Direction, Loader};
+use coterie_executor::call::offload_policy::OffloadPolicy;
+use coterie_executor::cold::pages::{Direction, Loader};
 use coterie_executor::offload::BULK_BYTES;
 use coterie_executor::working_memory::WorkingSet;
 use coterie_executor::{Call, CommandError, CommandResult};
@@ -30,8 +30,8 @@ pub fn lrange(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     };
     let range = indices(first, last, list.len());
-    call.haste.allow_part(list, range.len())?;
-    if let Haste::Aside(_) = call.haste {
+    call.offload_policy.allow_part(list, range.len())?;
+    if let OffloadPolicy::Offloaded(_) = call.offload_policy {
         let each = list.element_bytes() + BULK_BYTES;
         call.reply.reserve(range.len() * each);
     }
@@ -57,7 +57,7 @@ pub fn lindex(call: &mut Call<'_, '_>) -> CommandResult {
         }
         None => None,
     };
-    call.haste
+    call.offload_policy
         .allow_bytes(value.map_or(0, |(_, value)| value.len()))?;
     match value {
         Some((_, value)) => call.reply.bulk(&value),
@@ -124,7 +124,7 @@ impl Search {
     /// Returns the indices of the matching elements.
     fn run(
         &self,
-        context: (Loader<'_>, &Haste),
+        context: (Loader<'_>, &OffloadPolicy),
         list: ListView<'_>,
         wanted: &[u8],
         memory: &mut WorkingSet<'_>,
@@ -157,10 +157,10 @@ impl Search {
 pub fn lpos(call: &mut Call<'_, '_>) -> CommandResult {
     let wanted = call.request.arg(2);
     let search = Search::parse(call.request.skip(3))?;
-    let (loader, haste) = (call.loader(), call.haste);
+    let (loader, offload_policy) = (call.loader(), call.offload_policy);
     let mut memory = WorkingSet::new(call.node);
     let found = match list(call)? {
-        Some(list) => search.run((loader, haste), list, wanted, &mut memory)?,
+        Some(list) => search.run((loader, offload_policy), list, wanted, &mut memory)?,
         None => Vec::new(),
     };
     match (search.count, found.first()) {

@@ -17,7 +17,7 @@ use coterie_protocol::text::parse_i64;
 pub use blocking_table::COMMANDS as BLOCKING_COMMANDS;
 pub use table::COMMANDS;
 
-use coterie_executor::cold::shelves::{Direction, Loader};
+use coterie_executor::cold::pages::{Direction, Loader};
 use coterie_executor::{Call, CommandError};
 use coterie_store::effect::Effect;
 use coterie_store::{Kind, ListView, Position, Text};

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use coterie_base::events::EventClasses;
-use coterie_executor::cold::shelves::Loader;
+use coterie_executor::cold::pages::Loader;
 use coterie_executor::{Call, CommandResult};
 use coterie_store::effect::Effect;
-use coterie_store::{Kind, ListView, Position, Shelved};
+use coterie_store::{Kind, ListView, Paged, Position};
 use smallvec::SmallVec;
 
 use super::removed;
@@ -15,7 +15,7 @@ use super::removed;
 pub struct Removal<'c> {
     loader: Loader<'c>,
     takes_bulk: bool,
-    /// Whether a single element is deleted as a range too, which drops a shelf of its own unread.
+    /// Whether a single element is deleted as a range too, which drops a page of its own unread.
     only_ranges: bool,
     /// First and last position of each run of neighbours.
     runs: SmallVec<(Position, Position), 2>,
@@ -75,7 +75,7 @@ impl<'c> Removal<'c> {
                 },
             });
         let effects: SmallVec<Effect<'_>, 2> = effects.collect();
-        call.load_shelves_for(call.database, &effects)?;
+        call.load_pages_for(call.database, &effects)?;
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);
         call.notify_taken(EventClasses::LIST, event, key);

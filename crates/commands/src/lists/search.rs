@@ -1,7 +1,7 @@
 //! Finds the elements of a list that have a value.
 
-use coterie_executor::cold::shelves::Loader;
-use coterie_executor::{CommandResult, Haste};
+use coterie_executor::cold::pages::Loader;
+use coterie_executor::{CommandResult, OffloadPolicy};
 use coterie_store::{ListView, Position, Weighed};
 
 use super::End;
@@ -9,13 +9,13 @@ use super::End;
 /// Compares the `count` elements from an end inward. Calls `found` with the distance from that end and the position of
 /// each match, as long as it returns `true`.
 pub fn for_each_match(
-    (loader, haste): (Loader<'_>, &Haste),
+    (loader, offload_policy): (Loader<'_>, &OffloadPolicy),
     list: ListView<'_>,
     value: &[u8],
     (end, count): (End, usize),
     found: &mut dyn FnMut(usize, Position) -> bool,
 ) -> CommandResult {
-    haste.search(count.min(list.len()), list.element_bytes(), |tried| {
+    offload_policy.search(count.min(list.len()), list.element_bytes(), |tried| {
         let (mut compared, mut wants_more) = (0, true);
         let indices = end.indices(tried, list.len());
         loader.search(list, indices, end.inward(), |part, indices| {

@@ -47,7 +47,7 @@ pub fn transfer(call: &mut Call<'_, '_>, (from, to): (End, End)) -> Result<bool,
     };
     let found = from.element(loader, list)?;
     let value = found.map(|(_, value)| value).unwrap_or_default();
-    call.haste.allow_bytes(value.len())?;
+    call.offload_policy.allow_bytes(value.len())?;
     let _memory = working_memory::reserve(call.node, value.len())?;
     let value = value.to_vec();
     list_of(call.transaction.get(database, destination))?;

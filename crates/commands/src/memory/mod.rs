@@ -6,7 +6,7 @@ mod table;
 
 use std::io::ErrorKind::Unsupported;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_executor::reply::encoded;
 use coterie_executor::telemetry::memory;
 use coterie_executor::{Call, CommandError, CommandResult, Control, Deferred};
@@ -71,7 +71,7 @@ fn doctor(call: &mut Control<'_, '_>) -> CommandResult {
 fn purge(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
-        let purged = try_aside(memory::purge).await;
+        let purged = try_offload(memory::purge).await;
         encoded(resp, |reply| match purged {
             Ok(Err(error)) if error.kind() == Unsupported => reply.error(NEEDS_JEMALLOC),
             Ok(Ok(())) => reply.ok(),
@@ -83,7 +83,7 @@ fn purge(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 fn malloc_stats(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let resp = call.session.origin.resp;
     Ok(Box::pin(async move {
-        let report = try_aside(memory::allocator_report).await;
+        let report = try_offload(memory::allocator_report).await;
         encoded(resp, |reply| match report {
             Ok(Err(error)) if error.kind() == Unsupported => reply.error(NEEDS_JEMALLOC),
             Ok(Ok(text)) => reply.verbatim("txt", &text),

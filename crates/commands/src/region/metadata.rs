@@ -5,7 +5,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_cluster::topology::Entries;
 use coterie_config::acl::Dialect;
 use coterie_config::acl::file::Users;
@@ -37,7 +37,7 @@ async fn adopt_all(node: Arc<Node>, epoch: u64, mut metadata: Metadata) -> Comma
     adopt_indexes(&node, epoch, search).await?;
     adopt_restoring(&node, epoch, metadata.is_restoring).await?;
     let (policies, own) = (metadata.policies.take(), node.clone());
-    let wanted = try_aside(move || Wanted::of(&own, epoch, &metadata)).await;
+    let wanted = try_offload(move || Wanted::of(&own, epoch, &metadata)).await;
     let wanted = wanted.map_err(CommandError::err)??;
     // A change of roles needs this turn too.
     if let Some(turn) = LoneTurn::take(&node).await? {

@@ -11,7 +11,7 @@ use coterie_executor::cluster::ClusterView;
 use coterie_executor::feeds::inbound::{Ending, Plan};
 use coterie_executor::node::Node;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred, forward};
-use coterie_feeds::redis_replication::inbound::apply::{check_empty, check_ordered, session};
+use coterie_feeds::redis_replication::inbound::apply::{check_empty, check_linearizable, session};
 use coterie_feeds::redis_replication::inbound::lookout::Lookout;
 use coterie_feeds::redis_replication::inbound::plan::{self, OVERTAKEN};
 use coterie_feeds::redis_replication::inbound::trouble::{Trouble, shown};
@@ -57,19 +57,19 @@ fn replicaof(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
 
 async fn begin(node: &Arc<Node>, source: Address) -> Result<&'static str, CommandError> {
     // The semaphore is never closed.
-    let _turn = node.following.turn.acquire().await;
+    let _turn = node.inbound.turn.acquire().await;
     if node.region.state().is_some_and(|it| it.link.is_some()) {
         return Err(CommandError::line(
             "ERR Can't start replication: this cluster is linked to another region. Run COTERIE.REGION UNLINK first",
         ));
     }
-    let earlier = node.following.plan();
-    let is_stopped = node.following.progress.lock().is_stopped;
+    let earlier = node.inbound.plan();
+    let is_stopped = node.inbound.progress.lock().is_stopped;
     let goes_on = |it: &Plan| it.source == source && !is_stopped && !is_runner_lost(node, it);
     if earlier.as_ref().is_some_and(goes_on) {
         return Ok("OK Already connected to specified master");
     }
-    check_ordered(node).map_err(refusal)?;
+    check_linearizable(node).map_err(refusal)?;
     let mut lookout = Lookout::new(node, source.clone());
     if let Ok(Err(circle @ Trouble::Stop(_))) = timeout(CHECKED_WITHIN, lookout.sample()).await {
         return Err(refusal(circle));
@@ -97,7 +97,7 @@ async fn end(node: &Arc<Node>, is_forced: bool, is_forwarded: bool) -> CommandRe
         // A node that has not learned of the plan yet would report a switch that never was.
         coterie_executor::consensus::catch_up(node).await?;
     }
-    let Some(plan) = node.following.plan() else {
+    let Some(plan) = node.inbound.plan() else {
         return Ok(());
     };
     if plan.runner != ClusterView::of(node).own {
@@ -125,14 +125,14 @@ async fn end(node: &Arc<Node>, is_forced: bool, is_forwarded: bool) -> CommandRe
 async fn end_here(node: &Node, is_forced: bool) -> CommandResult {
     let own = ClusterView::of(node).own;
     let (outcome, mut told) = oneshot::channel();
-    node.following.ask_to_end(Ending { is_forced, outcome });
+    node.inbound.ask_to_end(Ending { is_forced, outcome });
     let is_not_own = |plan: Option<&Plan>| plan.is_none_or(|it| it.runner != own);
     let told = tokio::select! {
         biased;
         told = &mut told => told,
-        plan = node.following.plan_that(is_not_own) => {
+        plan = node.inbound.plan_that(is_not_own) => {
             // The runner answers a request that it has taken. Any other would wait for the next plan, and end that.
-            node.following.withdraw_ending();
+            node.inbound.withdraw_ending();
             if plan.is_some() {
                 return Err(OVERTAKEN);
             }

@@ -20,11 +20,11 @@ pub struct Summary {
 impl Summary {
     /// Returns the state; `None` if the node follows nobody.
     pub fn of(node: &Node) -> Option<Summary> {
-        let plan = node.following.plan()?;
+        let plan = node.inbound.plan()?;
         let view = ClusterView::of(node);
         let member = view.topology.members.get(&plan.runner);
         let runner = member.map_or_else(|| plan.runner.to_string(), |it| it.address.to_string());
-        let mut progress = node.following.progress.lock().clone();
+        let mut progress = node.inbound.progress.lock().clone();
         if is_runner_lost(node, &plan) {
             (progress.links.iter_mut()).for_each(|link| link.state = LinkState::Down);
             progress.last_error = format!(

@@ -18,10 +18,10 @@ pub(super) fn stats(node: &Node, totals: &Totals) -> Vec<Field> {
     let repaired = replication.map_or(0, |replication| replication.repaired_keys.load(Relaxed));
     let count = |name, counter: &AtomicU64| Field::new(name, Value::count(counter.load(Relaxed)));
     let none = Default::default();
-    let resyncs = replication.map_or(&none, |it| &it.ordered.resyncs);
+    let resyncs = replication.map_or(&none, |it| &it.linearizable.resyncs);
     let kilobytes = |name, bytes: u64| Field::new(name, Value::Decimal(bytes as f64 / 1024.0, 2));
     let rates = &statistics.rates;
-    let precopied = replication.map_or(0, |it| it.ordered.precopies.used());
+    let precopied = replication.map_or(0, |it| it.linearizable.precopies.used());
     let expiry_ms = statistics.expire_cycle_microseconds.load(Relaxed) / 1000;
     let mut fields = vec![
         count("total_connections_received", &statistics.connections),
@@ -46,13 +46,13 @@ pub(super) fn stats(node: &Node, totals: &Totals) -> Vec<Field> {
         Field::new("tombstones", Value::count(totals.tombstones)),
         Field::new(
             "merging_partitions",
-            Value::count(node.engine.store().merging_partitions()),
+            Value::count(node.engine.store().eventual_partitions()),
         ),
         Field::new(
             "led_partitions",
             Value::count(
                 node.replication()
-                    .map_or(0, |it| it.ordered.leaders.led().count() as u64),
+                    .map_or(0, |it| it.linearizable.leaders.led().count() as u64),
             ),
         ),
         count("forwarded_requests_received", &statistics.forwarded_here),

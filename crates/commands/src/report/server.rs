@@ -100,7 +100,7 @@ fn operating_system() -> String {
 /// A node's replicas in Redis' sense are the servers that follow it, not the other nodes.
 pub(super) fn replication(node: &Node, kind: PortKind) -> Vec<Field> {
     let mut fields = match ReplicaRole::of(node, kind) {
-        Some(role) if !node.following.is_on() => role.fields(),
+        Some(role) if !node.inbound.is_on() => role.fields(),
         _ => vec![Field::new("role", Value::text("master"))],
     };
     fields.extend(crate::psync::report::replication(node));

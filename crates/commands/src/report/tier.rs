@@ -8,7 +8,7 @@ use super::{Field, Value};
 
 /// Returns the section's fields.
 pub fn tier(node: &Node, data: &dyn View) -> Vec<Field> {
-    let mut totals = node.engine.store().shelf_totals();
+    let mut totals = node.engine.store().page_totals();
     let store = node.engine.store();
     for id in store.ids().filter(|_| store.may_have_stubs()) {
         data.look_at_all(id, &mut |partition| totals.add(partition.cold_totals()));

@@ -1,6 +1,6 @@
 //! `HSCAN`, `SSCAN`, `ZSCAN`: return the elements of a collection, a few with each call.
 
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::node::Node;
 use coterie_executor::{Call, CommandError, CommandResult};
@@ -24,7 +24,7 @@ pub fn element_cursor(call: &Call<'_, '_>) -> Result<u64, CommandError> {
 pub fn elements<W>(
     request: Request<'_>,
     kind: Kind,
-    (node, haste): (&Node, &Haste),
+    (node, offload_policy): (&Node, &OffloadPolicy),
     reply: &mut ReplyWriter<'_>,
     walk: Option<W>,
 ) -> CommandResult
@@ -39,7 +39,7 @@ where
         return Ok(());
     };
     let options = ScanOptions::parse(request, 3, Some(kind))?;
-    haste.allow_elements(options.count)?;
+    offload_policy.allow_elements(options.count)?;
     let mut found = Vec::new();
     let mut memory = ReplyMemory::new(node.engine.working_memory());
     let mut writer = reply.part(&mut found).within(&mut memory);
@@ -56,13 +56,13 @@ where
                 parts
             };
             bytes += parts.iter().map(|part| part.len()).sum::<usize>();
-            if haste.allow_bytes(bytes).is_ok() {
+            if offload_policy.allow_bytes(bytes).is_ok() {
                 parts.iter().for_each(|part| writer.bulk(part));
             }
             length += parts.len();
         }
     });
-    haste.allow_bytes(bytes)?;
+    offload_policy.allow_bytes(bytes)?;
     reply.array(2);
     reply.bulk_display(next.unwrap_or(0));
     reply.array(length);

@@ -27,7 +27,7 @@ use coterie_executor::{CommandError, Control, Deferred, Walked};
 use coterie_protocol::text::glob::{self, Case};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, ReplyWriter, RespVersion, frame};
-use coterie_store::{Entry, Half, View};
+use coterie_store::{ConsistencyMode, Entry, View};
 use tokio::time::Instant;
 
 use crate::value::kind_name;
@@ -155,7 +155,8 @@ fn scan(control: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     let replication = replication.filter(|it| it.is_clustered());
     let database = control.session.origin.database;
     if let Some(partition) = walk.partition()
-        && replication.is_some_and(|it| it.half_of(partition, database) == Half::Ordered)
+        && replication
+            .is_some_and(|it| it.mode_of(partition, database) == ConsistencyMode::Linearizable)
         && !control.session.origin.forwarded
         && control.transaction.is_none()
     {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_disk::wal::NoRoom;
 use coterie_executor::CommandError;
 use coterie_executor::admission::{Source, permissions};
-use coterie_executor::local::transaction::Unit;
+use coterie_executor::local::transaction::ClientTransaction;
 use coterie_executor::spec::{Flags, Handler};
 use coterie_executor::table::{self, Command};
 use coterie_lua::functions::FunctionFlags;
@@ -24,8 +24,8 @@ thread_local! {
 }
 
 /// Executes the commands that a running script calls.
-pub struct UnitHost<'a, 'u> {
-    unit: &'a mut Unit<'u>,
+pub struct TransactionHost<'a, 'u> {
+    transaction: &'a mut ClientTransaction<'u>,
     is_read_only: bool,
     /// Whether commands that take memory are refused.
     is_out_of_memory: bool,
@@ -38,18 +38,18 @@ pub struct UnitHost<'a, 'u> {
     pub given_up: Option<CommandError>,
 }
 
-impl<'a, 'u> UnitHost<'a, 'u> {
+impl<'a, 'u> TransactionHost<'a, 'u> {
     /// Prepares for a script with this declaration.
     pub fn new(
-        unit: &'a mut Unit<'u>,
+        transaction: &'a mut ClientTransaction<'u>,
         declared: Declared,
         is_read_only: bool,
         is_out_of_memory: bool,
         may_go_on: MayGoOn,
     ) -> Self {
         let flags = declared.unwrap_or_default();
-        UnitHost {
-            unit,
+        TransactionHost {
+            transaction,
             is_read_only: is_read_only || flags.contains(FunctionFlags::NO_WRITES),
             is_out_of_memory: is_out_of_memory && !flags.contains(FunctionFlags::ALLOW_OOM),
             has_written: false,
@@ -71,7 +71,7 @@ impl<'a, 'u> UnitHost<'a, 'u> {
         if let Some(text) = self.refusal(spec.flags) {
             return Err(text.into());
         }
-        let admitted = self.unit.admit(command, request, Source::Script);
+        let admitted = self.transaction.admit(command, request, Source::Script);
         if let Err(CommandError::Stopped(line)) = &admitted {
             IS_MOVING.set(true);
             self.given_up = Some(CommandError::Stopped(line.clone()));
@@ -83,7 +83,7 @@ impl<'a, 'u> UnitHost<'a, 'u> {
             && !spec
                 .flags
                 .intersects(Flags::READONLY | Flags::ENDS_BY_ITSELF);
-        if is_late || matches!(spec.handler, Handler::Unit(_) | Handler::Script(_)) {
+        if is_late || matches!(spec.handler, Handler::Transaction(_) | Handler::Script(_)) {
             return Err("ERR This Redis command is not allowed from script".into());
         }
         Ok(command)
@@ -91,7 +91,7 @@ impl<'a, 'u> UnitHost<'a, 'u> {
 
     /// Counts a refused command and its error, because the script may not report them.
     fn count_refused(&self, request: Request<'_>, text: &str) {
-        let statistics = &self.unit.node().statistics;
+        let statistics = &self.transaction.node().statistics;
         statistics.count_error(text);
         if let Ok(command) = table::lookup(request) {
             let counters = statistics.command(command.index);
@@ -115,7 +115,7 @@ impl<'a, 'u> UnitHost<'a, 'u> {
     }
 }
 
-impl Host for UnitHost<'_, '_> {
+impl Host for TransactionHost<'_, '_> {
     fn call(&mut self, request: Request<'_>, resp: RespVersion, out: &mut Vec<u8>) {
         let mut refuse = |text: &str| ReplyWriter::new(out, resp).error(text);
         if self.given_up.is_some() {
@@ -129,12 +129,12 @@ impl Host for UnitHost<'_, '_> {
             }
         };
         let spec = command.spec;
-        if !self.unit.extend(spec, request) {
+        if !self.transaction.extend(spec, request) {
             self.given_up = Some(CommandError::NotLocked);
             return refuse("ERR Script attempted to access a non local key in a cluster node");
         }
         self.has_written |= spec.flags.contains(Flags::WRITE);
-        match self.unit.reserve(spec, request) {
+        match self.transaction.reserve(spec, request) {
             Ok(()) => {}
             Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
                 self.given_up = Some(CommandError::NoRoom(NoRoom::Preparing, bytes));
@@ -142,11 +142,13 @@ impl Host for UnitHost<'_, '_> {
             }
             Err(error) => return ReplyWriter::new(out, resp).error(error.to_line()),
         }
-        let before = std::mem::replace(&mut self.unit.session().origin.resp, resp);
+        let before = std::mem::replace(&mut self.transaction.session().origin.resp, resp);
         let may_go_on = || (self.may_go_on)().is_ok();
         let start = out.len();
-        let ran = self.unit.run_to_end(command, request, &may_go_on, out);
-        self.unit.session().origin.resp = before;
+        let ran = self
+            .transaction
+            .run_to_end(command, request, &may_go_on, out);
+        self.transaction.session().origin.resp = before;
         if let Err(error) = ran {
             IS_MOVING.set(!matches!(error, CommandError::NoRoom(..)));
             self.given_up = Some(error);
@@ -158,8 +160,8 @@ impl Host for UnitHost<'_, '_> {
     fn may_call(&mut self, request: Request<'_>) -> Option<bool> {
         let command = table::lookup(request).ok()?;
         Some(permissions::is_allowed(
-            self.unit.node(),
-            self.unit.session(),
+            self.transaction.node(),
+            self.transaction.session(),
             command,
             request,
         ))
@@ -167,7 +169,7 @@ impl Host for UnitHost<'_, '_> {
 
     fn refuses_arity(&self, request: Request<'_>) -> bool {
         table::lookup(request).is_ok_and(|command| !command.spec.accepts(request.len()))
-            && !self.unit.node().acts_as_redis_7_0()
+            && !self.transaction.node().acts_as_redis_7_0()
     }
 
     fn failed(&mut self, line: &[u8], is_new: bool) {
@@ -176,7 +178,7 @@ impl Host for UnitHost<'_, '_> {
         }
         self.has_failed = true;
         if is_new {
-            let statistics = &self.unit.node().statistics;
+            let statistics = &self.transaction.node().statistics;
             statistics.count_error_bytes(line);
         }
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use coterie_executor::clients::reply_memory::ReplyMemory;
 use coterie_executor::forward::scripts::NO_SCRIPT;
-use coterie_executor::local::transaction::Unit;
+use coterie_executor::local::transaction::ClientTransaction;
 use coterie_executor::node::Node;
 use coterie_executor::reply::limit;
 use coterie_executor::{CommandError, table};
@@ -17,7 +17,7 @@ use coterie_protocol::{ReplyWriter, Request};
 use smallvec::SmallVec;
 
 use super::declaration::{Declared, admit, declared_by};
-use super::host::{IS_MOVING, RESTARTED, UnitHost};
+use super::host::{IS_MOVING, RESTARTED, TransactionHost};
 
 thread_local! {
     /// Interpreter of this thread, unless it is in use.
@@ -37,38 +37,38 @@ struct Script {
 
 /// `EVAL`
 pub fn eval(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    execute(unit, request, false, false, out)
+    execute(transaction, request, false, false, out)
 }
 
 /// `EVAL_RO`
 pub fn eval_ro(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    execute(unit, request, false, true, out)
+    execute(transaction, request, false, true, out)
 }
 
 /// `EVALSHA`
 pub fn evalsha(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    execute(unit, request, true, false, out)
+    execute(transaction, request, true, false, out)
 }
 
 /// `EVALSHA_RO`
 pub fn evalsha_ro(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    execute(unit, request, true, true, out)
+    execute(transaction, request, true, true, out)
 }
 
 /// Returns the number of keys that a request specifies.
@@ -119,13 +119,13 @@ fn find(node: &Node, request: Request<'_>, is_by_name: bool) -> Result<Script, C
 }
 
 fn execute(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     is_by_name: bool,
     is_read_only: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CommandError> {
-    let node = unit.node();
+    let node = transaction.node();
     let count = count_of_keys(request)?;
     let Script {
         name,
@@ -136,7 +136,7 @@ fn execute(
     let words: SmallVec<&[u8], 8> = request.iter().skip(3).collect();
     let (keys, arguments) = words.split_at(count);
     run_in(
-        unit,
+        transaction,
         request,
         (declared, is_read_only),
         out,
@@ -163,25 +163,25 @@ fn execute(
 /// # Errors
 /// The code may not begin, or its changes must be undone because it was stopped or has to be restarted.
 pub fn run_in(
-    unit: &mut Unit<'_>,
+    transaction: &mut ClientTransaction<'_>,
     request: Request<'_>,
     (declared, is_read_only): (Declared, bool),
     out: &mut Vec<u8>,
     run: impl FnOnce(
         &mut Interpreter,
         MayGoOn,
-        &mut UnitHost<'_, '_>,
+        &mut TransactionHost<'_, '_>,
         &mut ReplyWriter<'_>,
     ) -> Result<(), Ended>,
 ) -> Result<(), CommandError> {
-    let (node, config) = (unit.node(), unit.config());
+    let (node, config) = (transaction.node(), transaction.config());
     admit(node, declared, is_read_only)?;
     let is_out_of_memory = node.is_out_of_memory(config);
     let limit = Duration::from_millis(config.lua_time_limit.max(1));
     let watched = node.scripts.watch(limit);
-    let excused = unit.remote.as_ref().map(|it| it.excused());
+    let excused = transaction.remote.as_ref().map(|it| it.excused());
     IS_MOVING.set(false);
-    let moves_at = unit.moves_at;
+    let moves_at = transaction.moves_at;
     let may_go_on: MayGoOn = std::rc::Rc::new(move || {
         if IS_MOVING.get() || moves_at.is_some_and(|at| Instant::now() >= at) {
             IS_MOVING.set(true);
@@ -191,16 +191,20 @@ pub fn run_in(
         }
     });
     let mut interpreter = interpreter()?;
-    let (database, resp) = (unit.session().origin.database, unit.session().origin.resp);
+    let (database, resp) = (
+        transaction.session().origin.database,
+        transaction.session().origin.resp,
+    );
     let watch = may_go_on.clone();
-    let (start, room) = (out.len(), unit.replies().room());
+    let (start, room) = (out.len(), transaction.replies().room());
     let pool = node.engine.working_memory();
     // The replies of its commands have a buffer of their own.
     let mut memory = std::mem::replace(
-        &mut unit.session().outstanding.memory,
+        &mut transaction.session().outstanding.memory,
         ReplyMemory::new(pool),
     );
-    let mut host = UnitHost::new(unit, declared, is_read_only, is_out_of_memory, watch);
+    let mut host =
+        TransactionHost::new(transaction, declared, is_read_only, is_out_of_memory, watch);
     let mut reply = ReplyWriter::with_limit(out, resp, room).within(&mut memory);
     let ended = interpreter.within(pool, |it| run(it, may_go_on, &mut host, &mut reply));
     let has_overflowed = reply.has_overflowed();
@@ -209,17 +213,17 @@ pub fn run_in(
         .filter(|_| has_overflowed)
         .map_or(ended, Err);
     let (given_up, has_failed) = (host.given_up.take(), host.has_failed);
-    let given_up = given_up.or_else(|| IS_MOVING.get().then(|| unit.move_aside()));
+    let given_up = given_up.or_else(|| IS_MOVING.get().then(|| transaction.restart_offloaded()));
     put_back(interpreter);
-    unit.session().outstanding.memory = memory;
+    transaction.session().outstanding.memory = memory;
     // `SELECT` in a script applies only to the rest of the script.
-    unit.session().origin.database = database;
+    transaction.session().origin.database = database;
     if has_failed && let Ok(command) = table::lookup(request) {
         let counters = node.statistics.command(command.index);
         counters.failed.fetch_add(1, Relaxed);
     }
     given_up.map_or(Ok(()), Err)?;
-    match ended.map_err(|refusal| unit.abort_for_memory(refusal.into()))? {
+    match ended.map_err(|refusal| transaction.abort_for_memory(refusal.into()))? {
         Err(ended) if ended.is_stopped => Err(CommandError::Stopped(ended.text)),
         Err(ended) => {
             // As in Redis, the changes made before the error remain.

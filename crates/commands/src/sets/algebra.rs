@@ -1,7 +1,7 @@
 //! Intersections, unions and differences of sets.
 
 use coterie_base::events::EventClasses;
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::offload::BULK_BYTES;
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::WorkingSet;
@@ -190,7 +190,7 @@ fn combine(
     let transaction = &*call.transaction;
     let mut sets = keys.map(|index| transaction.find(database, request.arg(index))?.set());
     match operation {
-        Operation::Intersection => intersection(sets.collect(), limit, call.haste, memory),
+        Operation::Intersection => intersection(sets.collect(), limit, call.offload_policy, memory),
         Operation::Union => union(sets.flatten().collect(), memory),
         Operation::Difference => {
             let Some(first) = sets.next().flatten() else {
@@ -237,7 +237,7 @@ fn union(mut sets: Vec<SetView<'_>>, memory: &mut WorkingSet<'_>) -> Result<Memb
 fn intersection(
     sets: Option<Vec<SetView<'_>>>,
     limit: usize,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     memory: &mut WorkingSet<'_>,
 ) -> Result<Members, CommandError> {
     let Some(mut sets) = sets else {
@@ -249,7 +249,7 @@ fn intersection(
     };
     let mut found = Members::default();
     let bytes = smallest.element_bytes() * sets.len();
-    haste.search(smallest.len(), bytes, |tried| {
+    offload_policy.search(smallest.len(), bytes, |tried| {
         let common = smallest
             .members()
             .take(tried)

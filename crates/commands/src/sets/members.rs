@@ -1,7 +1,7 @@
 //! Commands on members: `SADD`, `SREM`, `SISMEMBER`, `SSCAN` and similar ones.
 
 use coterie_base::events::EventClasses;
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::{Call, CommandResult};
 use coterie_store::effect::Effect;
 use coterie_store::{Kind, SetView};
@@ -14,7 +14,7 @@ use crate::value::{is_compact_set, is_listpack_set, set_of};
 
 /// `SADD`: adds members, and returns how many are new.
 pub fn sadd(call: &mut Call<'_, '_>) -> CommandResult {
-    if call.transaction.is_replicated() {
+    if call.transaction.is_eventually_consistent() {
         return change_members(call, false);
     }
     let (request, key) = (call.request, call.request.arg(1));
@@ -45,7 +45,7 @@ fn change_members(call: &mut Call<'_, '_>, removes: bool) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
     // In a replicated database, members without a change are written too: another replica may differ.
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let present = set(call)?;
     let mut effects: SmallVec<Effect<'_>, 1> = SmallVec::new();
     let mut changed = 0;
@@ -57,7 +57,7 @@ fn change_members(call: &mut Call<'_, '_>, removes: bool) -> CommandResult {
         }
         let is_here = present.is_some_and(|set| set.contains(member));
         changed += i64::from(is_here == removes);
-        if is_here == removes || is_replicated {
+        if is_here == removes || is_eventually_consistent {
             effects.push(if removes {
                 removed(key, member)
             } else {
@@ -105,7 +105,7 @@ pub fn smismember(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn smembers(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     let set = set_of(entry)?;
-    if let (Haste::Aside(_), Some(entry)) = (call.haste, entry) {
+    if let (OffloadPolicy::Offloaded(_), Some(entry)) = (call.offload_policy, entry) {
         call.reply.reserve(entry.allocated_bytes());
     }
     call.reply.set(set.map_or(0, SetView::len));
@@ -135,7 +135,7 @@ pub fn smove(call: &mut Call<'_, '_>) -> CommandResult {
         call.reserve(&effects, 0)?;
         // As for `SADD`: in a replicated database, an existing member is written too, since another replica may lack
         // it.
-        let is_change = !is_there || call.transaction.is_replicated();
+        let is_change = !is_there || call.transaction.is_eventually_consistent();
         for effect in &effects[..1 + usize::from(is_change)] {
             call.transaction.apply(database, effect);
         }
@@ -166,7 +166,7 @@ pub fn sscan(call: &mut Call<'_, '_>) -> CommandResult {
     elements(
         call.request,
         Kind::Set,
-        (call.node, call.haste),
+        (call.node, call.offload_policy),
         call.reply,
         walk,
     )

@@ -20,11 +20,11 @@ pub fn spop(call: &mut Call<'_, '_>) -> CommandResult {
         }
         _ => return Err(CommandError::Syntax),
     };
-    let (node, haste, wanted) = (call.node, call.haste, count.unwrap_or(1));
+    let (node, offload_policy, wanted) = (call.node, call.offload_policy, count.unwrap_or(1));
     call.transaction.count_lookups();
     let (_memory, chosen) = match set(call)? {
         Some(set) => {
-            haste.allow_part(set, wanted.min(set.len()))?;
+            offload_policy.allow_part(set, wanted.min(set.len()))?;
             let memory = reserve_copies(node, set, wanted.min(set.len()))?;
             (memory, owned(distinct(set, wanted)))
         }
@@ -61,5 +61,11 @@ pub fn srandmember(call: &mut Call<'_, '_>) -> CommandResult {
     let choice = Choice::parse(request, b"")?;
     let set = set_of(call.transaction.get(call.database, request.arg(1)))?;
     // Members of a set have no values.
-    answer(call.reply, (call.node, call.haste), set, choice, |_, _| {})
+    answer(
+        call.reply,
+        (call.node, call.offload_policy),
+        set,
+        choice,
+        |_, _| {},
+    )
 }

@@ -58,7 +58,8 @@ fn reads_other_keys(request: Request<'_>) -> bool {
 
 fn execute(call: &mut Call<'_, '_>, may_store: bool) -> CommandResult {
     let (request, database) = (call.request, call.database);
-    let is_confined = call.transaction.is_replicated() || !call.transaction.covers_everything();
+    let is_confined =
+        call.transaction.is_eventually_consistent() || !call.transaction.covers_everything();
     let mut options = Options::parse(request, may_store, is_confined)?;
     let key = request.arg(1);
     let loader = call.loader();
@@ -242,7 +243,7 @@ fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResu
     let old = call.transaction.overwritten_kind(call.database, key);
     let positions = Vec::from_iter(Position::of_new_list(
         values.len(),
-        call.transaction.actor(),
+        call.transaction.incarnation(),
     ));
     let elements = positions
         .iter()

@@ -130,7 +130,7 @@ impl Options {
 pub fn add(call: &mut Call<'_, '_>, options: Options, members: &[(f64, &[u8])]) -> CommandResult {
     let (node, key) = (call.node, call.request.arg(1));
     // In a replicated database, unchanged scores are written too: another replica may have a different one.
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let set = sorted_set(call)?;
     let mut packing = Packing::of(set, &node.config.load());
     let mut writes: SmallVec<(&[u8], f64), 1> = SmallVec::new();
@@ -156,7 +156,7 @@ pub fn add(call: &mut Call<'_, '_>, options: Options, members: &[(f64, &[u8])]) 
         let kept = packing.kept(new);
         match earlier {
             Some(index) if is_changed => writes[index].1 = kept,
-            None if is_changed || old.is_none() || is_replicated => {
+            None if is_changed || old.is_none() || is_eventually_consistent => {
                 if members.len() > 1 {
                     written.insert(member, writes.len());
                 }

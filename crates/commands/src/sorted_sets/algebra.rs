@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use coterie_executor::spec::Positions;
 use coterie_executor::working_memory::WorkingSet;
-use coterie_executor::{Call, CommandError, CommandResult, Haste};
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::Request;
 use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_store::{Entry, Kind, SetView, SortedSetView, Text, Weighed};
@@ -262,7 +262,7 @@ impl Query {
                 others,
                 self.aggregate,
                 self.limit,
-                call.haste,
+                call.offload_policy,
                 memory,
             )?,
             Operation::Difference => difference(first, others, memory)?,
@@ -370,7 +370,7 @@ fn intersection<'a>(
     others: &[Source<'a>],
     aggregate: Aggregate,
     limit: usize,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     memory: &mut WorkingSet<'_>,
 ) -> Result<Vec<Scored>, CommandError> {
     let in_all = |(member, score): (Text<'a>, f64)| {
@@ -382,7 +382,7 @@ fn intersection<'a>(
     };
     let mut found = Vec::new();
     let bytes = first.element_bytes() * (1 + others.len());
-    haste.search(first.len(), bytes, |tried| {
+    offload_policy.search(first.len(), bytes, |tried| {
         let common = first.iter().take(tried).filter_map(in_all);
         found = copies(common.take(limit), memory)?;
         Ok(found.len() == limit)

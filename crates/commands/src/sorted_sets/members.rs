@@ -15,7 +15,7 @@ use crate::value::{is_compact_sorted_set, sorted_set_of};
 pub fn zrem(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let set = sorted_set(call)?;
     let (mut effects, mut count) = (Vec::<Effect<'_>>::new(), 0);
     let mut seen = HashSet::new();
@@ -23,7 +23,7 @@ pub fn zrem(call: &mut Call<'_, '_>) -> CommandResult {
         let is_here = set.is_some_and(|set| set.score(member).is_some());
         count += i64::from(is_here);
         // In a replicated database, missing members are deleted too: another replica may have them already.
-        if is_here || is_replicated {
+        if is_here || is_eventually_consistent {
             effects.push(removed(key, member));
         }
     }
@@ -147,7 +147,7 @@ pub fn zscan(call: &mut Call<'_, '_>) -> CommandResult {
     elements(
         call.request,
         Kind::SortedSet,
-        (call.node, call.haste),
+        (call.node, call.offload_policy),
         call.reply,
         walk,
     )

@@ -68,7 +68,7 @@ fn pop_one(call: &mut Call<'_, '_>, end: End) -> CommandResult {
         End::Max => set.member_at(set.len().checked_sub(1)?),
     });
     let bytes = found.map_or(0, |(member, _)| member.len());
-    call.haste.allow_bytes(bytes)?;
+    call.offload_policy.allow_bytes(bytes)?;
     check_reply(call.node, bytes)?;
     Form::Flat.write(
         call.reply,
@@ -93,7 +93,7 @@ pub fn pop(
 ) -> CommandResult {
     let set = sorted_set_of(call.transaction.get(call.database, key))?;
     let _memory = set.map_or(Ok(None), |set| {
-        call.haste.allow_part(set, set.len().min(count))?;
+        call.offload_policy.allow_part(set, set.len().min(count))?;
         reserve_copies(call.node, set, set.len().min(count))
     })?;
     let members: Vec<Scored> = set.map_or_else(Vec::new, |set| {

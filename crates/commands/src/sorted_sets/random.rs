@@ -13,7 +13,7 @@ pub fn zrandmember(call: &mut Call<'_, '_>) -> CommandResult {
     let set = sorted_set_of(call.transaction.get(call.database, call.request.arg(1)))?;
     answer(
         call.reply,
-        (call.node, call.haste),
+        (call.node, call.offload_policy),
         set,
         choice,
         match call.node.doubles() {

@@ -73,7 +73,7 @@ fn answer(call: &mut Call<'_, '_>, preset: Preset) -> CommandResult {
         return Ok(());
     };
     let ranks = query.ranks(set, is_compact_sorted_set(set, &config));
-    call.haste.allow_part(set, ranks.len())?;
+    call.offload_policy.allow_part(set, ranks.len())?;
     let form = Form::new(query.with_scores, call.reply.version());
     let (count, members) = (ranks.len(), set.members_at(ranks));
     if query.reverse {
@@ -99,7 +99,9 @@ pub fn zrangestore(call: &mut Call<'_, '_>) -> CommandResult {
     let ranks = set.map_or(0..0, |set| {
         query.ranks(set, is_compact_sorted_set(set, &config))
     });
-    set.map_or(Ok(()), |set| call.haste.allow_part(set, ranks.len()))?;
+    set.map_or(Ok(()), |set| {
+        call.offload_policy.allow_part(set, ranks.len())
+    })?;
     let memory = &mut WorkingSet::new(call.node);
     let members = set.map_or(Ok(Vec::new()), |set| copies(set.members_at(ranks), memory))?;
     replace(call, "zrangestore", request.arg(1), &members)

@@ -58,7 +58,7 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
     };
     let ranks = span.ranks(set, is_compact_sorted_set(set, &config), false);
     let count = ranks.len();
-    call.haste.allow_elements(count)?;
+    call.offload_policy.allow_elements(count)?;
     if takes_bulk && count > 1 {
         let (kind, first, last) = (
             Kind::SortedSet,

@@ -18,7 +18,7 @@ use super::whole::Whole;
 /// Maximum total size of an entry's fields and values in bytes.
 const ENTRY_BYTES_MAX: usize = 1 << 30;
 /// Number of low bits in a sequence number that identify the writing node, where writes are merged.
-const ACTOR_BITS: u32 = 16;
+const INCARNATION_BITS: u32 = 16;
 
 /// `XADD`: adds an entry and returns its id. Can also trim the stream.
 pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
@@ -27,8 +27,8 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
     let fields = request.skip(options.id_at + 1);
     check(&options, fields)?;
     let now_ms = call.transaction.now_ms();
-    let merges = call.transaction.is_replicated();
-    let actor = merges.then(|| call.transaction.actor().0);
+    let merges = call.transaction.is_eventually_consistent();
+    let incarnation = merges.then(|| call.transaction.incarnation().0);
     let key = request.arg(1);
     let loader = call.loader();
     let stream = stream(call.transaction, call.database, key)?;
@@ -44,7 +44,7 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
         return count_duplicate(call.node, stream).make(call, key);
     }
     let last_id = stream.map_or(StreamId::MIN, StreamView::last_id);
-    let id = id_of(options.id, last_id, now_ms, actor)?;
+    let id = id_of(options.id, last_id, now_ms, incarnation)?;
     let value = encode(fields)?;
     let added = Some((id, &value[..]));
     let whole = Whole {
@@ -52,8 +52,15 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
         added,
         loader,
     };
-    let choose =
-        |trim| Removal::choose(&whole, &trim, &call.node.config.load(), merges, call.haste);
+    let choose = |trim| {
+        Removal::choose(
+            &whole,
+            &trim,
+            &call.node.config.load(),
+            merges,
+            call.offload_policy,
+        )
+    };
     let removal = options.trim.map(choose).transpose()?;
     let removal = removal.filter(|removal| removal.count() > 0);
     if removal.is_some() || receipt.is_some() {
@@ -122,7 +129,7 @@ fn id_of(
     given: Option<GivenId>,
     last: StreamId,
     now_ms: u64,
-    actor: Option<u16>,
+    incarnation: Option<u16>,
 ) -> Result<StreamId, CommandError> {
     if last == StreamId::MAX {
         return Err(CommandError::line(
@@ -130,7 +137,7 @@ fn id_of(
         ));
     }
     let id = match given {
-        None => made_id(last, now_ms, actor),
+        None => made_id(last, now_ms, incarnation),
         Some(GivenId::Whole(id)) => Some(id),
         Some(GivenId::Milliseconds(ms)) if ms == last.ms => last
             .sequence
@@ -145,8 +152,8 @@ fn id_of(
 
 /// Generates the id for `*`. Where writes are merged, its lowest bits identify the writing node: entries that two nodes
 /// add at the same time get different ids, and neither replaces the other.
-fn made_id(last: StreamId, now_ms: u64, actor: Option<u16>) -> Option<StreamId> {
-    let Some(actor) = actor else {
+fn made_id(last: StreamId, now_ms: u64, incarnation: Option<u16>) -> Option<StreamId> {
+    let Some(incarnation) = incarnation else {
         let is_new = now_ms > last.ms;
         return if is_new {
             Some(StreamId::new(now_ms, 0))
@@ -155,13 +162,13 @@ fn made_id(last: StreamId, now_ms: u64, actor: Option<u16>) -> Option<StreamId> 
         };
     };
     let of = |ms: u64, number: u64| {
-        let sequence = number << ACTOR_BITS | u64::from(actor);
+        let sequence = number << INCARNATION_BITS | u64::from(incarnation);
         StreamId { ms, sequence }
     };
-    let number = (last.sequence >> ACTOR_BITS) + 1;
+    let number = (last.sequence >> INCARNATION_BITS) + 1;
     match () {
         () if now_ms > last.ms => Some(of(now_ms, 0)),
-        () if number >> (u64::BITS - ACTOR_BITS) == 0 => Some(of(last.ms, number)),
+        () if number >> (u64::BITS - INCARNATION_BITS) == 0 => Some(of(last.ms, number)),
         () => last.ms.checked_add(1).map(|ms| of(ms, 0)),
     }
 }
@@ -177,10 +184,10 @@ mod tests {
         assert_eq!(made_id(id(5, 3), 4, None), Some(id(5, 4)));
         assert_eq!(made_id(id(5, u64::MAX), 4, None), Some(id(6, 0)));
         let mut last = id(5, u64::MAX - 1);
-        for (now_ms, actor) in [(4, 1), (4, 9), (4, 2), (6, 3), (7, 3), (7, 2)] {
-            let made = made_id(last, now_ms, Some(actor)).expect("an id");
+        for (now_ms, incarnation) in [(4, 1), (4, 9), (4, 2), (6, 3), (7, 3), (7, 2)] {
+            let made = made_id(last, now_ms, Some(incarnation)).expect("an id");
             assert!(made > last, "{last:?} {made:?}");
-            assert_eq!(made.sequence & 0xffff, u64::from(actor));
+            assert_eq!(made.sequence & 0xffff, u64::from(incarnation));
             last = made;
         }
         assert_eq!(last.ms, 7);

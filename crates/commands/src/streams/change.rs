@@ -109,7 +109,7 @@ impl Change {
     /// Applies the changes to the stream at a key. Without changes it does nothing.
     ///
     /// # Errors
-    /// The log or the pool has no room for the changes, or they need a shelf that is not loaded.
+    /// The log or the pool has no room for the changes, or they need a page that is not loaded.
     pub fn make(self, call: &mut Call<'_, '_>, key: &[u8]) -> CommandResult {
         if self.bytes > self.bytes_max {
             return Err(call
@@ -145,7 +145,7 @@ impl Change {
             .iter()
             .any(|part| matches!(part, Part::Delete(_) | Part::Trim(_)))
         {
-            call.load_shelves_for(call.database, &effects)?;
+            call.load_pages_for(call.database, &effects)?;
         }
         call.reserve(&effects, 0)?;
         call.transaction.apply_all(call.database, &effects);

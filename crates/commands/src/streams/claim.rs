@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::cold::shelves::Loader;
-use coterie_executor::{Call, CommandError, CommandResult, Haste};
+use coterie_executor::cold::pages::Loader;
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
 use coterie_store::{Fields, Group, PendingState, StreamId, StreamView};
@@ -60,8 +60,13 @@ impl Terms {
     }
 
     /// Asks to write this many entries.
-    fn allow_reply(&self, haste: &Haste, stream: StreamView<'_>, count: usize) -> CommandResult {
-        haste.allow_part(stream, if self.ids_only { 0 } else { count })
+    fn allow_reply(
+        &self,
+        offload_policy: &OffloadPolicy,
+        stream: StreamView<'_>,
+        count: usize,
+    ) -> CommandResult {
+        offload_policy.allow_part(stream, if self.ids_only { 0 } else { count })
     }
 
     fn write(&self, reply: &mut ReplyWriter<'_>, entry: (StreamId, Fields<'_>)) {
@@ -84,7 +89,7 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
     let (key, name, consumer) = (request.arg(1), request.arg(2), request.arg(3));
     let now_ms = call.transaction.now_ms();
     // The data's time is held back while a source is followed, so the deliveries of that are all in its future.
-    let latest_ms = match call.node.following.is_on() {
+    let latest_ms = match call.node.inbound.is_on() {
         true => call.node.now_ms().max(now_ms),
         false => now_ms,
     };
@@ -93,7 +98,7 @@ pub fn xclaim(call: &mut Call<'_, '_>) -> CommandResult {
     let (mut claim, last_id) = Claim::parse(request, now_ms)?;
     claim
         .terms
-        .allow_reply(call.haste, stream, claim.ids.len())?;
+        .allow_reply(call.offload_policy, stream, claim.ids.len())?;
     loader.load_ids(stream, claim.ids.iter().copied())?;
     // The clocks of clients may differ a little: a time in the future means now.
     claim.terms.delivered_ms = claim.terms.delivered_ms.min(latest_ms);
@@ -265,13 +270,13 @@ pub fn xautoclaim(call: &mut Call<'_, '_>) -> CommandResult {
     let loader = call.loader();
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let attempts = count.saturating_mul(ATTEMPTS);
-    (call.haste).allow_elements(attempts.min(group.pending().len()))?;
+    (call.offload_policy).allow_elements(attempts.min(group.pending().len()))?;
     let attempt = Attempt::new(group, name, consumer);
     let mut walk = Walk {
         name,
         consumer,
         terms,
-        haste: call.haste,
+        offload_policy: call.offload_policy,
         loader,
         change: Change::new(call.node),
     };
@@ -306,7 +311,7 @@ struct Walk<'a> {
     name: &'a [u8],
     consumer: &'a [u8],
     terms: Terms,
-    haste: &'a Haste,
+    offload_policy: &'a OffloadPolicy,
     loader: Loader<'a>,
     change: Change,
 }
@@ -347,7 +352,8 @@ impl Walk<'_> {
             self.change.pending(self.name, id, &next);
             claimed.push((id, fields));
         }
-        self.terms.allow_reply(self.haste, stream, claimed.len())?;
+        self.terms
+            .allow_reply(self.offload_policy, stream, claimed.len())?;
         reply.array(3);
         write_id(reply, pending.next().map_or(StreamId::MIN, |(id, _)| *id));
         reply.array(claimed.len());

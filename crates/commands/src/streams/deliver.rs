@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_executor::call::wait::Patience;
-use coterie_executor::cold::shelves::{Direction, Loader};
+use coterie_executor::cold::pages::{Direction, Loader};
 use coterie_executor::reply::limit;
 use coterie_executor::working_memory::check_reply;
-use coterie_executor::{Call, CommandError, CommandResult, Haste};
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::ReplyWriter;
-use coterie_store::{Group, Kind, Pending, PendingState, Shelved, StreamId, StreamView, Weighed};
+use coterie_store::{Group, Kind, Paged, Pending, PendingState, StreamId, StreamView, Weighed};
 
 use super::change::Change;
 use super::consumer::{Attempt, Received};
@@ -74,11 +74,11 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         min_idle_ms: reading.min_idle_ms,
         limit: reading.limit(patience),
         is_7_0,
-        haste: call.haste,
+        offload_policy: call.offload_policy,
         loader: call.loader(),
     };
     if wanted.len() > 1 && call.transaction.may_have_stubs() {
-        // A damaged shelf must fail the command before the first stream is changed.
+        // A damaged page must fail the command before the first stream is changed.
         for (index, wanted) in wanted.iter().enumerate() {
             delivery.load_key(call, reading.key(request, index), *wanted)?;
         }
@@ -151,7 +151,7 @@ struct Delivery<'a> {
     min_idle_ms: Option<u64>,
     limit: usize,
     is_7_0: bool,
-    haste: &'a Haste,
+    offload_policy: &'a OffloadPolicy,
     loader: Loader<'a>,
 }
 
@@ -185,7 +185,7 @@ impl Delivery<'_> {
             }
             return Ok(false);
         }
-        if call.haste.allow_part(stream, self.limit).is_err()
+        if call.offload_policy.allow_part(stream, self.limit).is_err()
             || self.limit.saturating_mul(stream.element_bytes()) > SMALL_BYTES
         {
             let available = match wanted {
@@ -198,7 +198,7 @@ impl Delivery<'_> {
             };
             // Deliveries from the streams before this one are undone.
             let count = self.limit.min(available + idle.len());
-            call.haste.allow_part(stream, count)?;
+            call.offload_policy.allow_part(stream, count)?;
             // The entries are written twice, and take more room in a reply than in the stream.
             check_reply(
                 call.node,
@@ -239,7 +239,7 @@ impl Delivery<'_> {
         let entry = call
             .transaction
             .find(call.database, key)
-            .filter(|it| it.has_cold_shelves());
+            .filter(|it| it.has_cold_pages());
         if let Some(stream) = entry.and_then(|it| it.stream())
             && let Some(group) = stream.group(self.group)
         {
@@ -301,7 +301,7 @@ impl Delivery<'_> {
             if idle.len() == self.limit || Some(delivered_ms) > until_ms {
                 break;
             }
-            self.haste.allow_elements(seen)?;
+            self.offload_policy.allow_elements(seen)?;
             if self.loader.fields(stream, id)?.is_some() {
                 idle.extend(group.pending().get(&id).map(|pending| (id, pending)));
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use coterie_base::events::EventClasses;
-use coterie_executor::cold::shelves::Direction;
+use coterie_executor::cold::pages::Direction;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_store::{StreamId, StreamView};
 
@@ -59,7 +59,7 @@ fn range(
     let (first, last) = between(first, last);
     let all = loader.indices(stream, first, last)?;
     let count = all.len().min(count.unwrap_or(usize::MAX));
-    call.haste.allow_part(stream, count)?;
+    call.offload_policy.allow_part(stream, count)?;
     let indices = match direction {
         Direction::Forward => all.start..all.start + count,
         Direction::Backward => all.end - count..all.end,
@@ -73,7 +73,7 @@ pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
     let key = request.arg(1);
     let loader = call.loader();
     // In a replicated database, missing entries are deleted too: another replica may have them already.
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let Some(stream) = stream(call.transaction, call.database, key)? else {
         call.reply.integer(0);
         return Ok(());
@@ -89,7 +89,11 @@ pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
         mark.max_deleted_id = mark.max_deleted_id.max(*last);
         change.mark(&mark);
     }
-    let gone = if is_replicated { &named } else { &here };
+    let gone = if is_eventually_consistent {
+        &named
+    } else {
+        &here
+    };
     gone.iter().for_each(|id| change.delete(*id));
     change.make(call, key)?;
     if !here.is_empty() {
@@ -131,7 +135,7 @@ pub fn xsetid(call: &mut Call<'_, '_>) -> CommandResult {
     }
     let loader = call.loader();
     // Redis 7.0 accepts an id below a deleted one, so a source or a file (client 0) may send it.
-    let is_replayed = call.node.following.is_on() || call.transaction.moment().client == 0;
+    let is_replayed = call.node.inbound.is_on() || call.transaction.moment().client == 0;
     let Some(stream) = stream(call.transaction, call.database, key)? else {
         return Err(CommandError::NoSuchKey);
     };

@@ -160,9 +160,9 @@ fn existing<'t>(call: &'t mut Call<'_, '_>) -> Result<StreamView<'t>, CommandErr
 /// `XGROUP DESTROY`: removes a group with its consumers and pending entries.
 pub fn destroy(call: &mut Call<'_, '_>) -> CommandResult {
     let (key, name) = (call.request.arg(2), call.request.arg(3));
-    let haste = call.haste;
+    let offload_policy = call.offload_policy;
     let group = existing(call)?.group(name);
-    haste.allow_elements(group.map_or(0, |it| it.pending().len()))?;
+    offload_policy.allow_elements(group.map_or(0, |it| it.pending().len()))?;
     let attributes = group.map(|it| it.attributes(name));
     let was_there = attributes.is_some();
     let mut change = Change::new(call.node);
@@ -204,7 +204,7 @@ pub fn createconsumer(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, name, consumer) = (request.arg(2), request.arg(3), request.arg(4));
-    let haste = call.haste;
+    let offload_policy = call.offload_policy;
     let mut change = Change::new(call.node);
     let Some(group) = existing(call)?.group(name) else {
         return Err(no_group_of_key(key, name));
@@ -213,7 +213,7 @@ pub fn delconsumer(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     };
-    haste.allow_elements(found.pending().len())?;
+    offload_policy.allow_elements(found.pending().len())?;
     let mut pending = 0;
     for id in found.pending().iter().filter(|id| is_held(group, **id)) {
         change.settle(name, *id);

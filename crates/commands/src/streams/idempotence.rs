@@ -148,7 +148,7 @@ pub fn xcfgset(call: &mut Call<'_, '_>) -> CommandResult {
     let mut change = Change::new(call.node);
     if state != before {
         let receipts = stream.producers().all();
-        call.haste.allow_elements(receipts.len())?;
+        call.offload_policy.allow_elements(receipts.len())?;
         receipts
             .iter()
             .for_each(|(_, name)| change.unset(name.to_vec()));

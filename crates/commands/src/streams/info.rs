@@ -1,7 +1,7 @@
 //! `XINFO`: describes streams, consumer groups and their consumers.
 
 use coterie_engine::Transaction;
-use coterie_executor::cold::shelves::{Direction, Loader};
+use coterie_executor::cold::pages::{Direction, Loader};
 use coterie_executor::{Call, CommandError, CommandResult, Control};
 use coterie_lua::RedisVersion;
 use coterie_protocol::{DatabaseId, ReplyWriter};
@@ -126,8 +126,9 @@ pub fn show_stream(call: &mut Call<'_, '_>) -> CommandResult {
     let stream = existing(call.transaction, call.database, key)?;
     let shown = full.map_or(2, |count| if count == 0 { stream.len() } else { count });
     // As many pending entries are shown, which need not be in the stream any more.
-    call.haste.allow_elements(shown)?;
-    call.haste.allow_part(stream, shown.min(stream.len()))?;
+    call.offload_policy.allow_elements(shown)?;
+    call.offload_policy
+        .allow_part(stream, shown.min(stream.len()))?;
     loader.load(stream.cold_for_mark())?;
     let reply = &mut *call.reply;
     // Clients such as go-redis refuse fields that they don't know. So those of a later version than the reported one are

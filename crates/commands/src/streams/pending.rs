@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_executor::{Call, CommandError, CommandResult, Haste};
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::ReplyWriter;
 use coterie_store::{Group, StreamId};
 
@@ -80,7 +80,7 @@ pub fn xpending(call: &mut Call<'_, '_>) -> CommandResult {
     )?;
     match filter {
         None => summarize(group, call.reply),
-        Some(filter) => list(group, &filter, (now_ms, call.haste), call.reply)?,
+        Some(filter) => list(group, &filter, (now_ms, call.offload_policy), call.reply)?,
     }
     Ok(())
 }
@@ -115,10 +115,10 @@ fn summarize(group: &Group, reply: &mut ReplyWriter<'_>) {
 fn list(
     group: &Group,
     filter: &Filter<'_>,
-    (now_ms, haste): (u64, &Haste),
+    (now_ms, offload_policy): (u64, &OffloadPolicy),
     reply: &mut ReplyWriter<'_>,
 ) -> CommandResult {
-    haste.allow_elements(filter.count.min(group.pending().len()))?;
+    offload_policy.allow_elements(filter.count.min(group.pending().len()))?;
     let mark = reply.begin_array();
     let mut count = 0;
     let ids: Box<dyn Iterator<Item = &StreamId>> = match filter.consumer {
@@ -145,7 +145,7 @@ fn list(
             break;
         }
         // How many entries are not idle enough only turns out here.
-        haste.allow_elements(seen)?;
+        offload_policy.allow_elements(seen)?;
         if !is_idle(idle_ms) && !is_released(pending) {
             continue;
         }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use coterie_executor::call::wait::{Patience, Wait};
-use coterie_executor::cold::shelves::Direction;
+use coterie_executor::cold::pages::Direction;
 use coterie_executor::spec::Positions;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
@@ -224,7 +224,7 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         if new.is_empty() {
             return Ok(false);
         }
-        call.haste.allow_part(stream, new.len())?;
+        call.offload_policy.allow_part(stream, new.len())?;
         reply.bulk(key);
         write_entries(reply, loader, stream, new, Direction::Forward)?;
         Ok::<bool, CommandError>(true)

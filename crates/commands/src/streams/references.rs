@@ -95,7 +95,7 @@ pub fn xackdel(call: &mut Call<'_, '_>) -> CommandResult {
 fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
-    let is_replicated = call.transaction.is_replicated();
+    let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let loader = call.loader();
     let found = stream(call.transaction, call.database, key)?;
     let (references, ids) = options(request, 2 + usize::from(group.is_some()))?;
@@ -132,7 +132,8 @@ fn delete(call: &mut Call<'_, '_>, group: Option<&[u8]>) -> CommandResult {
         change.mark(&mark);
     }
     // As with `XDEL`, missing entries are deleted too unless there is a condition: another replica may have them.
-    let deletes_all = is_replicated && group.is_none() && references != References::Respect;
+    let deletes_all =
+        is_eventually_consistent && group.is_none() && references != References::Respect;
     let deleted = if deletes_all { &named } else { &gone };
     deleted.iter().for_each(|id| change.delete(*id));
     change.make(call, key)?;

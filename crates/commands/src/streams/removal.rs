@@ -1,10 +1,10 @@
 //! The entries that trimming removes from a stream, with regard to its consumer groups.
 
 use coterie_config::Config;
-use coterie_executor::call::offload_policy::Haste;
-use coterie_executor::cold::shelves::Direction;
+use coterie_executor::call::offload_policy::OffloadPolicy;
+use coterie_executor::cold::pages::Direction;
 use coterie_executor::{CommandError, CommandResult};
-use coterie_store::{Shelved, StreamId, StreamView};
+use coterie_store::{Paged, StreamId, StreamView};
 
 use super::change::Change;
 use super::references::{References, is_needed};
@@ -29,9 +29,15 @@ impl Removal {
         trim: &Trim,
         config: &Config,
         merges: bool,
-        haste: &Haste,
+        offload_policy: &OffloadPolicy,
     ) -> Result<Self, CommandError> {
-        let removal = Removal::of(whole, trim, whole.count(trim, config)?, merges, haste)?;
+        let removal = Removal::of(
+            whole,
+            trim,
+            whole.count(trim, config)?,
+            merges,
+            offload_policy,
+        )?;
         removal.load(whole)?;
         Ok(removal)
     }
@@ -42,7 +48,7 @@ impl Removal {
         trim: &Trim,
         leading: usize,
         merges: bool,
-        haste: &Haste,
+        offload_policy: &OffloadPolicy,
     ) -> Result<Self, CommandError> {
         let grouped = whole.stream.filter(|stream| {
             leading > 0 && trim.references != References::Keep && stream.groups().next().is_some()
@@ -58,14 +64,15 @@ impl Removal {
                 .groups()
                 .map(|(_, group)| group.pending().len())
                 .sum();
-            haste.allow_elements(pending.min(leading))?;
+            offload_policy.allow_elements(pending.min(leading))?;
             return Ok(Removal {
                 leading,
                 settles: true,
                 ..Removal::default()
             });
         }
-        let (mut scattered, at_start) = acknowledged(whole, stream, trim.keep, leading, haste)?;
+        let (mut scattered, at_start) =
+            acknowledged(whole, stream, trim.keep, leading, offload_policy)?;
         // A cut would also take what another replica adds below it, which no group has read.
         let leading = if merges { 0 } else { at_start };
         scattered.drain(..leading);
@@ -128,7 +135,7 @@ fn acknowledged(
     stream: StreamView<'_>,
     keep: Keep,
     count: usize,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
 ) -> Result<(Vec<StreamId>, usize), CommandError> {
     let read_by_all = stream
         .groups()
@@ -142,7 +149,7 @@ fn acknowledged(
         {
             return Ok(false);
         }
-        haste.allow_elements(seen)?;
+        offload_policy.allow_elements(seen)?;
         if !is_needed(stream, id, None) {
             at_start += usize::from(ids.len() == seen);
             ids.push(id);

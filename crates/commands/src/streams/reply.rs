@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use coterie_executor::CommandResult;
-use coterie_executor::cold::shelves::{Direction, Loader};
+use coterie_executor::cold::pages::{Direction, Loader};
 use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_store::{Fields, StreamId, StreamView};
 use smallvec::SmallVec;

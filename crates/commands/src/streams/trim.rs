@@ -4,11 +4,11 @@ use std::ops::Bound;
 
 use coterie_base::events::EventClasses;
 use coterie_config::Config;
-use coterie_executor::cold::shelves::{Direction, is_short};
+use coterie_executor::cold::pages::{Direction, is_short};
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
-use coterie_store::{Fields, Shelved, StreamId};
+use coterie_store::{Fields, Paged, StreamId};
 
 use super::change::Change;
 use super::id::{GivenId, id, new_id};
@@ -213,8 +213,8 @@ impl Whole<'_> {
             return Ok(most);
         }
         let read = 0..most + AHEAD + 1;
-        match self.stream.and_then(Shelved::cold_blocks) {
-            // Nobody knows where nodes end in a damaged shelf, which a trim must be able to remove.
+        match self.stream.and_then(Paged::cold_blocks) {
+            // Nobody knows where nodes end in a damaged page, which a trim must be able to remove.
             Some(blocks) if blocks.cold_at(read.clone()).any(|it| it.is_lost()) => return Ok(most),
             Some(blocks) if !is_short(blocks, read.clone()) => self.load(0..1)?,
             _ => self.load(read)?,
@@ -285,7 +285,7 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
     let options = Options::parse(call.request, false)?;
     let key = call.request.arg(1);
     let config = call.node.config.load();
-    let merges = call.transaction.is_replicated();
+    let merges = call.transaction.is_eventually_consistent();
     let loader = call.loader();
     let found = stream(call.transaction, call.database, key)?;
     let (Some(stream), Some(trim)) = (found, options.trim) else {
@@ -297,7 +297,7 @@ pub fn xtrim(call: &mut Call<'_, '_>) -> CommandResult {
         added: None,
         loader,
     };
-    let removal = Removal::choose(&whole, &trim, &config, merges, call.haste)?;
+    let removal = Removal::choose(&whole, &trim, &config, merges, call.offload_policy)?;
     let count = removal.count();
     if count > 0 {
         let mut change = Change::new(call.node);

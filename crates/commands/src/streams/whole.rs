@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use coterie_executor::CommandResult;
-use coterie_executor::cold::shelves::Loader;
-use coterie_store::{Fields, Shelved, StreamId, StreamMark, StreamView};
+use coterie_executor::cold::pages::Loader;
+use coterie_store::{Fields, Paged, StreamId, StreamMark, StreamView};
 
 /// A stream to be trimmed: its entries, followed by the one that `XADD` is about to add.
 pub struct Whole<'a> {
@@ -51,7 +51,7 @@ impl Whole<'_> {
 
     /// The same, but `None` if that needs a read from disk.
     pub(crate) fn loaded_id(&self, index: usize) -> Option<StreamId> {
-        let blocks = self.stream.and_then(Shelved::cold_blocks);
+        let blocks = self.stream.and_then(Paged::cold_blocks);
         blocks
             .is_none_or(|it| it.cold_at(index..index + 1).all(|it| it.is_loaded()))
             .then(|| self.id(index))?

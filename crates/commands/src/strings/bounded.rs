@@ -210,7 +210,7 @@ fn store(
     let at = time.or(before).filter(|_| !persists);
     let effects = match delta {
         // Where replicas merge, what they add at the same time must add up. The merge determines base and total.
-        Some(delta) if call.transaction.is_replicated() => {
+        Some(delta) if call.transaction.is_eventually_consistent() => {
             let (base, total) = (Stamp::ZERO, 0);
             let count = Effect::Count {
                 key,

@@ -1,7 +1,7 @@
 //! Comparisons with the string at a key, and the commands that need nothing else: `DIGEST`, `DELEX`, `DELIFEQ`.
 
 use coterie_base::events::EventClasses;
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::digest::{DIGEST_DIGITS, digest_digits};
 use coterie_executor::{Call, CommandError, CommandResult, KeyFlags};
 use coterie_protocol::Request;
@@ -39,7 +39,7 @@ impl Comparison {
         self,
         value: Option<&[u8]>,
         given: &[u8],
-        haste: &Haste,
+        offload_policy: &OffloadPolicy,
     ) -> Result<bool, CommandError> {
         let is_equal = match value {
             None => false,
@@ -49,22 +49,27 @@ impl Comparison {
                     "ERR must be exactly 16 hexadecimal characters",
                 ));
             }
-            Some(value) => given.eq_ignore_ascii_case(&digest_of(value, haste)?),
+            Some(value) => given.eq_ignore_ascii_case(&digest_of(value, offload_policy)?),
         };
         Ok(is_equal == self.wants_equal)
     }
 }
 
 /// Returns the XXH3 hash of a value in hexadecimal digits.
-pub fn digest_of(value: &[u8], haste: &Haste) -> Result<[u8; DIGEST_DIGITS], CommandError> {
-    haste.allow_bytes(value.len())?;
+pub fn digest_of(
+    value: &[u8],
+    offload_policy: &OffloadPolicy,
+) -> Result<[u8; DIGEST_DIGITS], CommandError> {
+    offload_policy.allow_bytes(value.len())?;
     Ok(digest_digits(xxh3_64(value)))
 }
 
 /// `DIGEST`: returns the XXH3 hash of a string.
 pub fn digest(call: &mut Call<'_, '_>) -> CommandResult {
     match string_of(call.transaction.get(call.database, call.request.arg(1)))? {
-        Some(entry) => call.reply.bulk(&digest_of(entry.value(), call.haste)?),
+        Some(entry) => call
+            .reply
+            .bulk(&digest_of(entry.value(), call.offload_policy)?),
         None => call.reply.null(),
     }
     Ok(())
@@ -88,7 +93,7 @@ pub fn delex(call: &mut Call<'_, '_>) -> CommandResult {
     if entry.is_none() || request.len() == 2 {
         let exists = entry.is_some();
         // As with `DEL`, a missing key is deleted too: another replica may have it already.
-        if !exists && request.len() == 2 && call.transaction.is_replicated() {
+        if !exists && request.len() == 2 && call.transaction.is_eventually_consistent() {
             let key = request.arg(1);
             call.transaction
                 .apply(call.database, &Effect::Delete { key });
@@ -101,7 +106,11 @@ pub fn delex(call: &mut Call<'_, '_>) -> CommandResult {
     let comparison = Comparison::of(request.arg(2)).ok_or(CommandError::line(
         "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE",
     ))?;
-    let holds = comparison.holds(entry.map(|entry| entry.value()), request.arg(3), call.haste)?;
+    let holds = comparison.holds(
+        entry.map(|entry| entry.value()),
+        request.arg(3),
+        call.offload_policy,
+    )?;
     delete_if(call, holds)
 }
 

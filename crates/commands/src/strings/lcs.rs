@@ -12,7 +12,7 @@ use coterie_engine::{Scope, Transaction};
 use coterie_executor::node::Node;
 use coterie_executor::routing::distributed::takes_over;
 use coterie_executor::{
-    CommandError, Control, Deferred, Haste, cold, distributed, reply, working_memory,
+    CommandError, Control, Deferred, OffloadPolicy, cold, distributed, reply, working_memory,
 };
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{DatabaseId, Frame, ReplyWriter, Request, RespVersion};
@@ -191,7 +191,7 @@ fn read_in(
     request: Request<'_>,
 ) -> Result<(Options, Vec<u8>, Vec<u8>), CommandError> {
     let keys = [request.arg(1), request.arg(2)];
-    cold::load_values(node, transaction, &Haste::None, database, &keys)?;
+    cold::load_values(node, transaction, &OffloadPolicy::Never, database, &keys)?;
     transaction.count_lookups();
     let mut length = |key| {
         let entry = string_of(transaction.get(database, key)).map_err(|_| NO_STRINGS)?;

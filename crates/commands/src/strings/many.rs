@@ -21,7 +21,7 @@ pub fn mget(call: &mut Call<'_, '_>) -> CommandResult {
         match string_of(entry).ok().flatten() {
             Some(entry) => {
                 bytes += entry.value().len();
-                call.haste.allow_bytes(bytes)?;
+                call.offload_policy.allow_bytes(bytes)?;
                 call.reply.bulk(entry.value());
             }
             None => call.reply.null(),

@@ -74,7 +74,7 @@ pub fn getrange(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = string_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let value = entry.map_or(&[][..], Entry::value);
     let part = slice(value, start, end);
-    call.haste.allow_bytes(part.len())?;
+    call.offload_policy.allow_bytes(part.len())?;
     call.reply.bulk(part);
     Ok(())
 }

@@ -167,7 +167,7 @@ pub fn get(call: &mut Call<'_, '_>) -> CommandResult {
 fn get_or_load(call: &mut Call<'_, '_>) -> CommandResult {
     let (database, key) = (call.database, call.request.arg(1));
     if let Some(value) = call.transaction.get_hot_string(database, key) {
-        call.haste.allow_bytes(value.len())?;
+        call.offload_policy.allow_bytes(value.len())?;
         call.reply.bulk(value);
         return Ok(());
     }
@@ -183,7 +183,7 @@ fn get_loaded(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = call.transaction.get(call.database, call.request.arg(1));
     match string_of(entry)?.map(|it| it.value()) {
         Some(value) => {
-            call.haste.allow_bytes(value.len())?;
+            call.offload_policy.allow_bytes(value.len())?;
             call.reply.bulk(value);
         }
         None => call.reply.null(),
@@ -237,7 +237,7 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
     if options.get {
         match string_of(old)? {
             Some(old) => {
-                call.haste.allow_bytes(old.value().len())?;
+                call.offload_policy.allow_bytes(old.value().len())?;
                 check_reply(call.node, old.value().len())?;
                 call.reply.bulk(old.value());
             }
@@ -248,9 +248,11 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
         Condition::Always => true,
         Condition::IfMissing => !exists,
         Condition::IfPresent => exists,
-        Condition::Compared(comparison, given) => {
-            comparison.holds(string_of(old)?.map(Entry::value), given, call.haste)?
-        }
+        Condition::Compared(comparison, given) => comparison.holds(
+            string_of(old)?.map(Entry::value),
+            given,
+            call.offload_policy,
+        )?,
     };
     let is_past = time.is_some_and(|at| at <= call.transaction.now_ms());
     if options.get {
@@ -275,7 +277,7 @@ fn set_with_options(call: &mut Call<'_, '_>) -> CommandResult {
 /// Deletes the call's key, in place of storing a value that has expired already.
 fn discard(call: &mut Call<'_, '_>, exists: bool) {
     let key = call.request.arg(1);
-    if exists || call.transaction.is_replicated() {
+    if exists || call.transaction.is_eventually_consistent() {
         call.transaction
             .apply(call.database, &Effect::Delete { key });
     }
@@ -294,7 +296,7 @@ fn store(call: &mut Call<'_, '_>, value: &[u8], expire_at: Option<u64>) {
         encoding: StringEncoding::of(value),
         expire_at,
     };
-    match call.haste.shared(value) {
+    match call.offload_policy.shared(value) {
         Some(value) => call
             .transaction
             .put_large(call.database, key, value, expire_at),
@@ -340,7 +342,7 @@ pub fn getset(call: &mut Call<'_, '_>) -> CommandResult {
     call.transaction.count_lookups();
     match string_of(call.transaction.get(call.database, call.request.arg(1)))? {
         Some(old) => {
-            call.haste.allow_bytes(old.value().len())?;
+            call.offload_policy.allow_bytes(old.value().len())?;
             check_reply(call.node, old.value().len())?;
             call.reply.bulk(old.value());
         }

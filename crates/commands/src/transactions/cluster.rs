@@ -25,7 +25,7 @@ use coterie_executor::statistics::{count_errors_within, finish_forwarded, show_s
 use coterie_executor::{
     Call, CommandError, CommandResult, Deferred, Pipeline, begin, execute_one, table,
 };
-use coterie_protocol::internal::unit;
+use coterie_protocol::internal::transaction::TransactionRequest;
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest, PartitionId, ReplyWriter, Request, frame};
 
 use super::exec::execute_all;
@@ -46,7 +46,7 @@ fn is_one_keyspace(node: &Node, database: DatabaseId) -> bool {
 /// Returns whether another node executes all commands on the keys of a database.
 fn is_led_elsewhere(node: &Node, database: DatabaseId) -> bool {
     is_one_keyspace(node, database)
-        && (node.others()).is_some_and(|it| !it.ordered.leaders.is_ready(PartitionId(0)))
+        && (node.others()).is_some_and(|it| !it.linearizable.leaders.is_ready(PartitionId(0)))
 }
 
 /// Returns whether a transaction can use any keys of a database, and of others for which this holds.
@@ -303,7 +303,7 @@ impl<'k> Target<'k> {
         // The user's permissions apply to what scripts call. The commands of the transaction themselves were checked already.
         session.origin.user.clone_from(&origin.user);
         let is_forwarded = (node.others().zip(self.partition))
-            .is_some_and(|(it, partition)| !it.ordered.leaders.is_ready(partition));
+            .is_some_and(|(it, partition)| !it.linearizable.leaders.is_ready(partition));
         let request = self.request();
         Box::pin(async move {
             let Some(request) = request else {
@@ -323,7 +323,7 @@ impl<'k> Target<'k> {
             .requests
             .iter()
             .map(|words| words.iter().map(|word| &**word).collect());
-        let blob = unit::Unit {
+        let blob = TransactionRequest {
             watched: self.watched,
             requests: requests.collect(),
         }
@@ -340,7 +340,7 @@ pub fn unit(
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Deferred>, CommandError> {
-    let unit = unit::Unit::decode(request.arg(1)).map_err(|_| MALFORMED)?;
+    let unit = TransactionRequest::decode(request.arg(1)).map_err(|_| MALFORMED)?;
     let requests: Vec<OwnedRequest> = unit.requests.iter().map(|r| OwnedRequest::new(r)).collect();
     let database = opening.session.origin.database;
     let mut watched = Vec::from_iter(

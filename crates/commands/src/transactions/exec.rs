@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_executor::admission::Source;
 use coterie_executor::cold::delay::forbid_misses;
-use coterie_executor::local::transaction::{Opening, Reach, Unit, later_bytes};
+use coterie_executor::local::transaction::{ClientTransaction, Opening, Reach, later_bytes};
 use coterie_executor::node::Node;
 use coterie_executor::reply::limit::{self, Budget};
 use coterie_executor::reply::write_error;
@@ -156,21 +156,21 @@ fn attempt<'k>(
     out: &mut Vec<u8>,
 ) -> Result<Vec<(usize, Pending)>, CommandError> {
     let mode = opening.session.reply_mode;
-    let mut unit = Unit::begin(opening, reach, payload)?;
-    if unit.was_executed(out)? {
-        return Ok(unit.commit(&[]));
+    let mut transaction = ClientTransaction::begin(opening, reach, payload)?;
+    if transaction.was_executed(out)? {
+        return Ok(transaction.commit(&[]));
     }
     let began = out.len();
-    let resp = unit.session().origin.resp;
-    let transaction = unit.transaction();
+    let resp = transaction.session().origin.resp;
+    let data = transaction.data();
     let is_same =
-        |(database, key, seen): &State<'k>| *seen == Some(transaction.fingerprint(*database, key));
+        |(database, key, seen): &State<'k>| *seen == Some(data.fingerprint(*database, key));
     if !watched.iter().all(is_same) {
         ReplyWriter::new(out, resp).null_array();
-        return Ok(unit.commit(&out[began..]));
+        return Ok(transaction.commit(&out[began..]));
     }
-    if transaction.may_have_stubs() && !commands.iter().all(|it| it.0.spec.may_be_repeated()) {
-        forbid_misses(transaction)?;
+    if data.may_have_stubs() && !commands.iter().all(|it| it.0.spec.may_be_repeated()) {
+        forbid_misses(data)?;
     }
     if mode == ReplyMode::On {
         ReplyWriter::new(out, resp).array(commands.len());
@@ -178,26 +178,27 @@ fn attempt<'k>(
     let (mut preloaded, mut left) = (0, reach.bytes);
     for (index, &(command, request)) in commands.iter().enumerate() {
         if index == preloaded {
-            preloaded += unit.preload(&mut commands[index..].iter().map(|it| (it.0.spec, it.1)))?;
+            preloaded +=
+                transaction.preload(&mut commands[index..].iter().map(|it| (it.0.spec, it.1)))?;
         }
         let start = out.len();
         left = left.saturating_sub(later_bytes(command.spec, request));
-        let node = unit.node();
-        match unit.admit(command, request, Source::Queued) {
+        let node = transaction.node();
+        match transaction.admit(command, request, Source::Queued) {
             // The whole reply goes into the record.
             Ok(()) if is_routed && matches!(command.spec.handler, Handler::Deferred(_)) => {
-                unit.run_to_end(command, request, &|| true, out)?;
-                unit.replies().charge(out, start);
+                transaction.run_to_end(command, request, &|| true, out)?;
+                transaction.replies().charge(out, start);
             }
-            Ok(()) => unit.run(command, request, left, out)?,
-            Err(error) => write_error(node, unit.session().origin.resp, &error, out),
+            Ok(()) => transaction.run(command, request, left, out)?,
+            Err(error) => write_error(node, transaction.session().origin.resp, &error, out),
         }
-        if unit.session().reply_mode == ReplyMode::Off {
+        if transaction.session().reply_mode == ReplyMode::Off {
             out.truncate(start);
         }
     }
-    unit.check_reply(&out[began..])?;
-    Ok(unit.commit(&out[began..]))
+    transaction.check_reply(&out[began..])?;
+    Ok(transaction.commit(&out[began..]))
 }
 
 /// Inserts the deferred replies at their positions.

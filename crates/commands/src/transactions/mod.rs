@@ -74,7 +74,10 @@ fn watch(
         narrows: true,
         lets_others_write: false,
     };
-    let (way, scope) = ((&mut *batch, &session.haste), Scope::Keys(&mut keys));
+    let (way, scope) = (
+        (&mut *batch, &session.offload_policy),
+        Scope::Keys(&mut keys),
+    );
     let payload = &mut session.payload;
     let mut transaction = narrowing::begin(node, way, (scope, named), moment, payload)?;
     for key in request.iter().skip(1) {

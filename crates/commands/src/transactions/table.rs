@@ -43,7 +43,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::REFUSES_MULTI])
         .since("1.2.0"),
     command("exec", 1, FOR_CLIENT)
-        .handler(Handler::Unit(exec::exec))
+        .handler(Handler::Transaction(exec::exec))
         .summary("Executes the commands queued since MULTI, unless a watched key was changed.")
         .flags(&[Flags::SKIP_SLOWLOG, Flags::ENDS_MULTI])
         .since("1.2.0")
@@ -57,7 +57,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .complexity("O(N) for N queued commands"),
     command("watch", -2, FOR_CLIENT)
         .with_stale_users()
-        .handler(Handler::Unit(watch))
+        .handler(Handler::Transaction(watch))
         .summary("Watches keys: the next EXEC does nothing if one of them is changed before it.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::REFUSES_MULTI])
         .keys(&[KeySpec::rest(KeyFlags::RO.union(KeyFlags::METADATA), 1)])
@@ -97,7 +97,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .positions(Keys::FIRST)
         .complexity("That of the transaction's commands"),
     command(coterie_executor::session::multi::UNIT, -2, TRANSACTION)
-        .handler(Handler::Unit(cluster::unit))
+        .handler(Handler::Transaction(cluster::unit))
         .summary("Internal: a transaction that another node sends.")
         .flags(&[Flags::WRITE, Flags::UNLOGGED, Flags::INTERNAL])
         .positions(Keys::Range {

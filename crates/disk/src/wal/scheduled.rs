@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::{fs, io, thread};
 
-use coterie_base::lock::schedule::{self, Flaw, preemptible};
+use coterie_base::lock::schedule::{self, InjectedBug, preemptible};
 use memmap2::{Mmap, MmapRaw};
 
 use super::record::{self, HEADER_BYTES};
@@ -55,14 +55,14 @@ impl Scene {
     /// Runs a scenario in many schedules, and closes the log after each.
     pub fn explore(
         durability: Durability,
-        flaw: Option<Flaw>,
+        bug: Option<InjectedBug>,
         scenario: fn(&Scene),
     ) -> Result<(), String> {
         let parent = tempfile::tempdir_in("/dev/shm")
             .or_else(|_| tempfile::tempdir())
             .unwrap();
         let directory = parent.path().join("log");
-        schedule::explore(flaw, move || {
+        schedule::explore(bug, move || {
             // After a failure, no thread is left that could close the log.
             let scene = ManuallyDrop::new(Scene::open(&directory, durability));
             scenario(&scene);

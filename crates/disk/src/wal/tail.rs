@@ -15,7 +15,7 @@ use super::reached::Reached;
 use super::record::{Class, Draft, HEADER_BYTES};
 use super::segment::{LARGE_BYTES, SEAL_BYTES, SEGMENT_HEADER_BYTES, Segment};
 #[cfg(feature = "testing")]
-use coterie_base::lock::schedule::{Flaw, is_planted};
+use coterie_base::lock::schedule::{InjectedBug, is_injected};
 
 /// Largest flushed buffer that is kept for reuse.
 const KEPT_BUFFER_BYTES: usize = 4 << 20;
@@ -421,7 +421,7 @@ impl Tail {
         self.mapped = false;
         self.last_mapped = self.last_mapped.max(self.segment);
         #[cfg(feature = "testing")]
-        if is_planted(Flaw::StoredWithoutSegment) {
+        if is_injected(InjectedBug::StoredWithoutSegment) {
             return;
         }
         marks.set_stored(self.end());

@@ -11,7 +11,7 @@ use super::error::NoRoom;
 use super::log::Log;
 use super::offset::LogOffset;
 #[cfg(feature = "testing")]
-use coterie_base::lock::schedule::{Flaw, is_planted};
+use coterie_base::lock::schedule::{InjectedBug, is_injected};
 
 /// Threads on which one task, the herald, waits for the flusher, and the others wait for the herald. Waking a task of
 /// another thread takes a system call.
@@ -59,7 +59,9 @@ impl Log {
             {
                 _ if is_reached() => return,
                 #[cfg(feature = "testing")]
-                _ if is_planted(Flaw::WatchesTooLate) => _ = self.progress_watch().changed().await,
+                _ if is_injected(InjectedBug::WatchesTooLate) => {
+                    _ = self.progress_watch().changed().await
+                }
                 // Can't fail, as the log keeps the sender.
                 Ok(_herald) => _ = progress.changed().await,
                 Err(herald_left) => herald_left.await,

@@ -81,8 +81,8 @@ impl Engine {
         base.from = from;
         Item::of_base(WALKED, parts.start, &[]).encode(&mut base.items);
         let mut partition = self.store.lock(id);
-        for half in partition.halves() {
-            partition.show(half);
+        for mode in partition.consistency_modes() {
+            partition.show(mode);
             base.latest_ms = base.latest_ms.max(partition.version().millis());
         }
         parts.part.is_last = true;

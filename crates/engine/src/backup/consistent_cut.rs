@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_protocol::DatabaseId;
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::Effects;
 use coterie_store::linearizable::intents::Intent;
 use coterie_store::linearizable::intents::phase::{Evidence, Phase, committed};
@@ -36,7 +36,7 @@ impl TransactionRecord {
     /// Finds it among the effects of a change.
     pub(crate) fn among(effects: &[u8]) -> Option<Self> {
         let (id, logged) = Effects::new(DatabaseId::DEFAULT, effects)
-            .of(Half::Ordered)
+            .of(ConsistencyMode::Linearizable)
             .map_while(Result::ok)
             .find_map(|(_, effect)| Intent::logged_by(&effect))?;
         Some(logged.map_or(Self::Ended(id), |it| Self::with(id, &it.phase)))

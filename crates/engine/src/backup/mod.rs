@@ -14,12 +14,12 @@ mod replicas;
 mod scratch;
 mod times;
 
+use coterie_consensus::State;
 use coterie_disk::wal::checkpoint::CheckpointError;
 use coterie_disk::wal::{LogOffset, TailError};
-use coterie_order::State;
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
-use coterie_store::Half;
-use coterie_store::effect::{Stamped, Timing, encode_actor};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Stamp, Version};
+use coterie_store::ConsistencyMode;
+use coterie_store::effect::{Stamped, Timing, encode_incarnation};
 
 use crate::records::sections::{self, Section};
 use crate::records::{BATCH, COORDINATED, EFFECTS, LAYOUT, PRIOR_VOTES, Payload, effects_of};
@@ -242,20 +242,28 @@ impl Engine {
         is_wanted: &dyn Fn(PartitionId) -> bool,
         out: &mut Vec<u8>,
     ) -> Result<(), HistoryError> {
-        let (actor, effects) =
+        let (incarnation, effects) =
             effects_of(record.kind, record.payload).ok_or(HistoryError::Malformed)?;
-        let (kind, half, actor) = match record.kind {
-            EFFECTS => (EFFECTS, Half::Ordered, Actor::default()),
-            _ => (COORDINATED, Half::Merging, actor),
+        let (kind, mode, incarnation) = match record.kind {
+            EFFECTS => (
+                EFFECTS,
+                ConsistencyMode::Linearizable,
+                Incarnation::default(),
+            ),
+            _ => (COORDINATED, ConsistencyMode::Eventual, incarnation),
         };
         let mut payload = Vec::new();
-        for effect in
-            Stamped::new(record.database, Stamp::new(record.version, actor), effects).of(half)
+        for effect in Stamped::new(
+            record.database,
+            Stamp::new(record.version, incarnation),
+            effects,
+        )
+        .of(mode)
         {
             let (database, effect, stamp) = effect.map_err(|_| HistoryError::Malformed)?;
             payload.clear();
             match kind {
-                COORDINATED => encode_actor(stamp.actor, &mut payload),
+                COORDINATED => encode_incarnation(stamp.incarnation, &mut payload),
                 _ => Timing::of(effects).encode(&mut payload),
             }
             effect.encode(&mut payload);
@@ -279,7 +287,7 @@ impl Engine {
 fn breaks_history(record: &Section<'_>) -> bool {
     match record.decoded() {
         Ok(Payload::Filled(_) | Payload::MovedAway | Payload::MovingHere(_)) => true,
-        Ok(Payload::Copy(copy)) => matches!(copy.state(), State::Filling(_)),
+        Ok(Payload::Copy(copy)) => matches!(copy.state(), State::SnapshotTransfer(_)),
         _ => false,
     }
 }

@@ -6,7 +6,7 @@ use coterie_disk::wal::{LogOffset, Record};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::effect::{Effect, Timing, encode_database};
 use coterie_store::linearizable::intents::Intent;
-use coterie_store::{AccessClock, Entry, Half};
+use coterie_store::{AccessClock, ConsistencyMode, Entry};
 
 use crate::backup::{
     BLOCK, ConsistentCut, Directory, HistoryError, Item, Scratch, Trace, TransactionRecord, WALKED,
@@ -104,7 +104,7 @@ impl Rebuilt {
     /// Commits or aborts the transactions that are prepared at the end of the history.
     pub fn conclude(&mut self, cut: &ConsistentCut) -> Result<(), HistoryError> {
         let mut partition = self.scratch.store().lock(ONLY);
-        partition.show(Half::Ordered);
+        partition.show(ConsistencyMode::Linearizable);
         let intents = partition.intents_mut().map(|it| std::mem::take(it).all);
         let version = partition.version().successor();
         let timing = Timing::of_change(version, partition.time());
@@ -224,11 +224,11 @@ impl Rebuilt {
             true => Ok(()),
             false => visit(database, entry),
         };
-        let halves = store.lock(ONLY).halves();
-        for half in halves {
+        let subpartitions = store.lock(ONLY).consistency_modes();
+        for mode in subpartitions {
             let lock = || {
                 let mut partition = store.lock(ONLY);
-                partition.show(half);
+                partition.show(mode);
                 partition
             };
             let databases = lock().databases();

@@ -1,8 +1,8 @@
 //! What a backup needs to continue a partition's history in the log of another replica, or after a restart.
 
+use coterie_consensus::{ReplicaState, State, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, State, Term};
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Version};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128_with_seed};
 
 use super::{Change, HistoryError, Item};
@@ -17,7 +17,7 @@ pub type Position = (u64, u64);
 pub struct MergedWrite<'a> {
     /// When it was made.
     pub version: Version,
-    actor: Actor,
+    incarnation: Incarnation,
     database: DatabaseId,
     effects: &'a [u8],
 }
@@ -25,15 +25,16 @@ pub struct MergedWrite<'a> {
 impl MergedWrite<'_> {
     /// Returns a hash that tells it from other writes with its version.
     pub fn digest(&self) -> [u8; 16] {
-        let seed = u64::from(self.actor.0) << 16 | u64::from(self.database.0);
+        let seed = u64::from(self.incarnation.0) << 16 | u64::from(self.database.0);
         xxh3_128_with_seed(self.effects, seed).to_le_bytes()
     }
 }
 
 /// Returns `None` before the first term and during a full resynchronization, when no other replica is known to be equal.
-fn position_of(copy: &PartitionCopy) -> Option<Position> {
+fn position_of(copy: &ReplicaState) -> Option<Position> {
     let position = copy.position();
-    let is_shared = position.term != Term::ZERO && !matches!(copy.state(), State::Filling(_));
+    let is_shared =
+        position.term != Term::ZERO && !matches!(copy.state(), State::SnapshotTransfer(_));
     is_shared.then_some((position.term.to_bits(), position.end.to_u64()))
 }
 
@@ -55,10 +56,10 @@ impl<'a> Change<'a> {
     /// Returns the write to an eventually consistent database, if the change is one.
     pub fn merged_write(&self) -> Option<MergedWrite<'a>> {
         let (item, _) = Item::split(self.item).filter(|(item, _)| item.kind != EFFECTS)?;
-        let (actor, effects) = effects_of(item.kind, item.payload)?;
+        let (incarnation, effects) = effects_of(item.kind, item.payload)?;
         Some(MergedWrite {
             version: item.version,
-            actor,
+            incarnation,
             database: item.database,
             effects,
         })
@@ -79,7 +80,10 @@ impl Engine {
     /// Returns the end of the log, and the position that a partition has there. Blocks.
     pub fn cursor_of(&self, id: PartitionId) -> (LogOffset, Option<Position>) {
         let partition = self.store.lock(id);
-        (self.log.appended(), partition.copy().and_then(position_of))
+        (
+            self.log.appended(),
+            partition.replica().and_then(position_of),
+        )
     }
 
     /// Hashes the headers of a segment's records up to an offset. The result changes if a power loss, a repair or an older

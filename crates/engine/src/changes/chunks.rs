@@ -1,8 +1,8 @@
 //! Copies keys as plain effects, a few at a time, for the snapshots of the change feed.
 
 use coterie_base::test_hooks::batch_limit;
+use coterie_consensus::Position;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::effect::{Effect, Effects};
 use coterie_store::partition::pinned::UnreadableKey;
@@ -12,14 +12,14 @@ use coterie_store::{Entry, Partition, PartitionGuard};
 use crate::checkpoint::{begin_plain, into_effects};
 use crate::linearizable::deferred::{Deferred, OnDamage};
 use crate::linearizable::snapshot_transfer::SLICE_BYTES;
-use crate::{Engine, Piece};
+use crate::{Engine, SnapshotChunk};
 
 /// A chunk is handed out in parts of about this size.
 const PART_BYTES: usize = 256 << 10;
 
 /// Keys of one database, as they were at one point of the log. Cold and large values are read only as they are needed.
 pub struct Chunk {
-    piece: Piece,
+    snapshot: SnapshotChunk,
     deferred: Deferred,
     effects: Vec<u8>,
     /// Number of bytes of `effects` that were handed out.
@@ -36,7 +36,7 @@ impl Engine {
     ) -> Chunk {
         let mut guard = self.store.lock_for(partition, database);
         let mut chunk = Chunk {
-            piece: Piece {
+            snapshot: SnapshotChunk {
                 database,
                 from: 0,
                 to: None,
@@ -50,10 +50,12 @@ impl Engine {
             effects: Vec::new(),
             taken: 0,
         };
-        begin_plain(database, &mut chunk.piece.block);
+        begin_plain(database, &mut chunk.snapshot.block);
         choose(&mut guard, &mut chunk);
-        guard.show(guard.half_of(database));
-        chunk.deferred.unlock(self, guard, &mut chunk.piece.block);
+        guard.show(guard.mode_of(database));
+        chunk
+            .deferred
+            .unlock(self, guard, &mut chunk.snapshot.block);
         chunk
     }
 }
@@ -61,20 +63,20 @@ impl Engine {
 impl Chunk {
     /// Returns the end of the log when it was taken.
     pub fn offset(&self) -> LogOffset {
-        self.piece.at
+        self.snapshot.at
     }
 
     pub fn version(&self) -> Version {
-        self.piece.version
+        self.snapshot.version
     }
 
     pub fn database(&self) -> DatabaseId {
-        self.piece.database
+        self.snapshot.database
     }
 
     pub fn add(&mut self, partition: &Partition, entry: &Entry) {
         self.deferred
-            .add_or_put(partition, entry, &mut self.piece.block);
+            .add_or_put(partition, entry, &mut self.snapshot.block);
     }
 
     /// Gives each string that is added later one effect, since a watcher expects its value in one event.
@@ -89,7 +91,7 @@ impl Chunk {
 
     /// Returns the size of the effects that it holds in memory.
     pub fn bytes(&self) -> usize {
-        self.piece.block.len() + self.effects.len()
+        self.snapshot.block.len() + self.effects.len()
     }
 
     pub fn is_full(&self) -> bool {
@@ -107,14 +109,14 @@ impl Chunk {
             self.taken = 0;
         }
         if self.taken == 0 {
-            let mut block = std::mem::take(&mut self.piece.block);
+            let mut block = std::mem::take(&mut self.snapshot.block);
             self.deferred.encode_next(engine, on_damage, &mut block)?;
             let deletions = std::mem::replace(&mut self.effects, into_effects(block));
             self.effects.splice(..0, deletions);
         }
         let (start, mut end) = (self.taken, self.effects.len());
         if end - start > 2 * PART_BYTES {
-            let mut effects = Effects::new(self.piece.database, &self.effects[start..]);
+            let mut effects = Effects::new(self.snapshot.database, &self.effects[start..]);
             while effects.consumed() < PART_BYTES && effects.next().is_some() {}
             end = start + effects.consumed();
         }

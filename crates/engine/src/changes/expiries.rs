@@ -3,9 +3,9 @@
 //! They get records of their own, because a read or a transaction that is rolled back may have removed them.
 
 use coterie_disk::wal::{LogOffset, RecordHeader};
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Version};
 use coterie_store::effect::{Timing, encode_database, encode_expiry};
-use coterie_store::{Expired, Half, PartitionGuard};
+use coterie_store::{ConsistencyMode, Expired, PartitionGuard};
 
 use crate::Engine;
 use crate::records::{EFFECTS, RECEIVED};
@@ -31,10 +31,10 @@ impl Engine {
     /// Logs the merged keys that have expired by a switch of consistency modes, which drops them without a record.
     pub(crate) fn expire_before_switch(&self, guard: &mut PartitionGuard<'_>, time_ms: u64) {
         if self.keeps_changes() && !guard.merged().is_empty() {
-            guard.show(Half::Merging);
+            guard.show(ConsistencyMode::Eventual);
             guard.collect_due(usize::MAX, time_ms);
             self.flush_expiries(guard);
-            guard.show(Half::Ordered);
+            guard.show(ConsistencyMode::Linearizable);
         }
     }
 
@@ -46,7 +46,7 @@ impl Engine {
         expired: &[Expired],
     ) {
         // Replicas that merge each log their own expiries, as deletions that lose to everything and go to no peer.
-        let (kind, stamped, timing) = match guard.is_replicated() {
+        let (kind, stamped, timing) = match guard.is_eventually_consistent() {
             true => (RECEIVED, Version::ZERO, Timing::default()),
             false => (EFFECTS, version, self.timing(version, time_ms)),
         };
@@ -70,11 +70,11 @@ impl Engine {
             }
             let end = match kind {
                 RECEIVED => {
-                    self.append_received(header, Actor::default(), LogOffset::ZERO, &effects)
+                    self.append_received(header, Incarnation::default(), LogOffset::ZERO, &effects)
                 }
                 _ => self.log.append(header, &effects),
             };
-            if guard.is_ordered() {
+            if guard.is_linearizable_replica() {
                 self.wrote(guard, header, end, Some(&effects));
             }
         }

@@ -10,8 +10,8 @@ mod standalone;
 mod tests;
 mod track;
 
+use coterie_consensus::Position;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 pub use reader::ChangeReader;
 pub(crate) use retention::Retention;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 
 use super::track::Track;

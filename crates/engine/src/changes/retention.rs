@@ -5,8 +5,8 @@
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 
+use coterie_consensus::Position;
 use coterie_disk::wal::{LogOffset, Loss, Record};
-use coterie_order::Position;
 use coterie_protocol::PartitionId;
 use coterie_store::PartitionGuard;
 use coterie_store::linearizable::log_index::LogIndex;
@@ -92,7 +92,7 @@ impl Engine {
 
     /// Returns the position of a partition that is locked as a whole.
     pub fn change_position(&self, guard: &PartitionGuard<'_>) -> Position {
-        match guard.copy() {
+        match guard.replica() {
             Some(copy) => copy.position(),
             None => self.standalone_position(self.log.appended()),
         }
@@ -149,7 +149,7 @@ impl Engine {
                 Some(Loss::Reboot) | None => {}
             }
         }
-        let is_standalone = !self.store.lock(PartitionId(0)).is_ordered();
+        let is_standalone = !self.store.lock(PartitionId(0)).is_linearizable_replica();
         let mut retention = self.retention.lock();
         if retention.bytes == 0 {
             return;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use coterie_base::test_hooks::random_range;
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::{LogOffset, Record};
-use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Partitions, Slot};
 use coterie_store::effect::{Effects, MalformedEffect, encode_database};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::{LogOffset, Record};
-use coterie_order::{Position, Term};
 use coterie_protocol::{PartitionId, Version};
 use coterie_store::linearizable::log_index::Anchor;
 
@@ -66,7 +66,10 @@ impl Track {
         };
         // The last anchor of a quiet partition may have been removed with its segment.
         guard.index_position(end);
-        let Some((current, index)) = guard.copy().map(|it| it.position()).zip(guard.log_index())
+        let Some((current, index)) = guard
+            .replica()
+            .map(|it| it.position())
+            .zip(guard.log_index())
         else {
             return (was_here && until.is_none())
                 .then_some(track)
@@ -199,7 +202,7 @@ impl Engine {
                     {
                         match section.decoded() {
                             Ok(Payload::Replayed(it)) => track.first_missed = Some(it.position),
-                            Ok(Payload::Copy(it)) if it.is_in_step() => track.first_missed = None,
+                            Ok(Payload::Copy(it)) if it.is_in_sync() => track.first_missed = None,
                             _ => {}
                         }
                     }
@@ -242,7 +245,7 @@ impl Engine {
                     },
                 )
             };
-            let current = self.copy_of(partition).position();
+            let current = self.replica_of(partition).position();
             if current.term > Term::ZERO && current <= bound {
                 found.insert(partition, current);
             } else if let Ok(track) = open(Some(bound)).or_else(|_| open(None))
@@ -285,7 +288,7 @@ fn is_out_of_sync_after(record: &Section<'_>) -> Option<bool> {
         REPLAYED | REWOUND => Some(true),
         START => Some(false),
         COPY | JOINED => match record.decoded().ok()? {
-            Payload::Copy(copy) | Payload::Joined(copy, _) => Some(!copy.is_in_step()),
+            Payload::Copy(copy) | Payload::Joined(copy, _) => Some(!copy.is_in_sync()),
             _ => None,
         },
         _ => None,
@@ -297,7 +300,7 @@ fn switch_of(record: &Section<'_>, last_kind: u8, at: Position) -> Option<Logged
     let position = match (last_kind, record.kind) {
         (_, CHANGED_OVER) => Position::new(at.term, record.end),
         (MODES, COPY) => match record.decoded() {
-            Ok(Payload::Copy(copy)) if copy.is_in_step() => copy.position(),
+            Ok(Payload::Copy(copy)) if copy.is_in_sync() => copy.position(),
             _ => return None,
         },
         _ => return None,

@@ -12,19 +12,19 @@
 //! its index of the log; and one of form [`MODES`] if
 //! replicas merge databases: its latest version there `u64`, then which ones. These databases come last. They begin with a
 //! block of form [`MARKS`]: the stable horizon `u64`, the epoch `u64` in which the partition was joined, then the last `Clear`
-//! of each database: database `u16`, version `u64`, actor `u16`. All numbers are little-endian.
+//! of each database: database `u16`, version `u64`, incarnation `u16`. All numbers are little-endian.
 
+use coterie_consensus::ReplicaState;
 use coterie_disk::tier::compression;
-use coterie_order::PartitionCopy;
-use coterie_protocol::{Actor, DatabaseId, Epoch, Stamp, Version};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, Stamp, Version};
 use coterie_store::effect::{Effect, Effects, MalformedEffect, Stamped};
 use coterie_store::linearizable::divergence::Progress;
 use coterie_store::linearizable::log_index::LogIndex;
-use coterie_store::{AccessClock, Half, Partition, PartitionGuard};
+use coterie_store::{AccessClock, ConsistencyMode, Partition, PartitionGuard};
 
 use crate::records::Problem;
 use crate::records::modes::{Modes, replay_modes};
-use crate::records::payloads::{COPY_BYTES, decode_copy, encode_copy, numbers};
+use crate::records::payloads::{REPLICA_BYTES, decode_replica, encode_replica, numbers};
 
 /// Size of a block's form and database, in bytes.
 pub(super) const HEADER_BYTES: usize = 3;
@@ -44,8 +44,8 @@ const STUBS: u8 = 6;
 const STAMPED_STUBS: u8 = 7;
 /// Form of a block that contains another one.
 const COMPRESSED: u8 = 8;
-/// Form of a block whose entries are the stubs of the next shelves of a list or stream, or of the chunks of a module value.
-const SHELVES: u8 = 9;
+/// Form of a block whose entries are the stubs of the next pages of a list or stream, or of the chunks of a module value.
+const PAGES: u8 = 9;
 /// Form of a block with the time of a partition `u64`. Without one, that is the time of the version at which its walk began.
 const TIME: u8 = 10;
 /// Form of a block with the [`Progress`] of a resynchronization, which follows that of form [`COPY`].
@@ -73,7 +73,7 @@ pub(crate) fn database_of(block: &[u8]) -> Option<DatabaseId> {
 
 /// Begins a block for stubs of a database.
 pub(super) fn begin_stubs(partition: &Partition, database: DatabaseId, block: &mut Vec<u8>) {
-    block.push(if partition.is_replicated() {
+    block.push(if partition.is_eventually_consistent() {
         STAMPED_STUBS
     } else {
         STUBS
@@ -81,15 +81,15 @@ pub(super) fn begin_stubs(partition: &Partition, database: DatabaseId, block: &m
     block.extend_from_slice(&database.0.to_le_bytes());
 }
 
-/// Begins a block for cold shelves.
-pub(super) fn begin_shelves(database: DatabaseId, block: &mut Vec<u8>) {
-    block.push(SHELVES);
+/// Begins a block for cold pages.
+pub(super) fn begin_pages(database: DatabaseId, block: &mut Vec<u8>) {
+    block.push(PAGES);
     block.extend_from_slice(&database.0.to_le_bytes());
 }
 
 /// Returns whether a block is one of those.
-pub(crate) fn has_shelves(block: &[u8]) -> bool {
-    block.first() == Some(&SHELVES)
+pub(crate) fn has_pages(block: &[u8]) -> bool {
+    block.first() == Some(&PAGES)
 }
 
 /// Returns a smaller block with the same content, if there is one.
@@ -104,7 +104,7 @@ pub(crate) const DAMAGED: u32 = u32::MAX;
 /// Begins a block for entries of a database.
 pub(super) fn begin(partition: &Partition, database: DatabaseId, block: &mut Vec<u8>) {
     begin_plain(database, block);
-    if partition.is_replicated() {
+    if partition.is_eventually_consistent() {
         block[0] = STAMPED;
     }
 }
@@ -152,12 +152,12 @@ pub(crate) fn encode_part<E>(
 pub(super) fn encode_marks(partition: &Partition, block: &mut Vec<u8>) {
     block.push(MARKS);
     block.extend_from_slice(&[0; 2]);
-    block.extend_from_slice(&partition.stable_horizon().to_bits().to_le_bytes());
+    block.extend_from_slice(&partition.gc_watermark().to_bits().to_le_bytes());
     block.extend_from_slice(&partition.joined().0.to_le_bytes());
     for (database, floor) in partition.floors() {
         block.extend_from_slice(&database.0.to_le_bytes());
         block.extend_from_slice(&floor.version.to_bits().to_le_bytes());
-        block.extend_from_slice(&floor.actor.0.to_le_bytes());
+        block.extend_from_slice(&floor.incarnation.0.to_le_bytes());
     }
 }
 
@@ -170,13 +170,13 @@ pub(super) fn encode_modes(modes: &Modes, latest: Version, block: &mut Vec<u8>) 
 }
 
 /// Appends the block that an ordered partition begins with.
-pub(super) fn encode_ordered(copy: &PartitionCopy, block: &mut Vec<u8>) {
+pub(super) fn encode_linearizable(copy: &ReplicaState, block: &mut Vec<u8>) {
     block.push(COPY);
     block.extend_from_slice(&[0; 2]);
-    encode_copy(copy, block);
+    encode_replica(copy, block);
 }
 
-/// Appends the block with a partition's time, which follows that of [`encode_ordered`].
+/// Appends the block with a partition's time, which follows that of [`encode_linearizable`].
 pub(super) fn encode_time(time_ms: u64, block: &mut Vec<u8>) {
     block.push(TIME);
     block.extend_from_slice(&[0; 2]);
@@ -209,7 +209,7 @@ fn restore_requests(
     saved: &Saved<'_>,
     access: &AccessClock,
 ) -> Result<(), MalformedEffect> {
-    for effect in Effects::new(saved.database, saved.effects).of(Half::Ordered) {
+    for effect in Effects::new(saved.database, saved.effects).of(ConsistencyMode::Linearizable) {
         let (database, effect) = effect?;
         partition.apply(database, &effect, saved.version, access);
     }
@@ -229,11 +229,11 @@ fn decode_marks(bytes: &[u8]) -> Option<Marks> {
     let (joined, rest) = rest.split_first_chunk()?;
     let floors = rest.chunks(12).map(|floor| {
         let (database, floor) = floor.split_first_chunk()?;
-        let (version, actor) = floor.split_first_chunk()?;
-        let actor = Actor(u16::from_le_bytes(actor.try_into().ok()?));
+        let (version, incarnation) = floor.split_first_chunk()?;
+        let incarnation = Incarnation(u16::from_le_bytes(incarnation.try_into().ok()?));
         let version = Version::from_bits(u64::from_le_bytes(*version));
         let database = DatabaseId(u16::from_le_bytes(*database));
-        Some((database, Stamp::new(version, actor)))
+        Some((database, Stamp::new(version, incarnation)))
     });
     Some(Marks {
         horizon: Version::from_bits(u64::from_le_bytes(*horizon)),
@@ -301,13 +301,14 @@ pub(crate) fn restore_block(
 ) -> Result<u64, Problem> {
     let (&form, rest) = block.split_first().ok_or(Problem::Block)?;
     partition.show(match form {
-        STAMPED | STAMPED_STUBS | MARKS => Half::Merging,
-        _ => Half::Ordered,
+        STAMPED | STAMPED_STUBS | MARKS => ConsistencyMode::Eventual,
+        _ => ConsistencyMode::Linearizable,
     });
     match form {
         PLAIN => restore_plain(partition, block, access),
         STAMPED => decode_block(rest, |saved| {
-            for effect in Stamped::new(saved.database, Stamp::ZERO, saved.effects).of(Half::Merging)
+            for effect in Stamped::new(saved.database, Stamp::ZERO, saved.effects)
+                .of(ConsistencyMode::Eventual)
             {
                 let (database, effect, stamp) = effect?;
                 partition.merge(database, &effect, stamp, access);
@@ -323,8 +324,8 @@ pub(crate) fn restore_block(
             partition.clock().observe(it.version);
             Ok(())
         }),
-        SHELVES => decode_block(rest, |it| {
-            partition.restore_shelf(it.database, it.effects, it.version, it.access)
+        PAGES => decode_block(rest, |it| {
+            partition.restore_page(it.database, it.effects, it.version, it.access)
         }),
         COMPRESSED => match compression::decompress(rest, COMPRESSED_BYTES_MAX) {
             Ok(inner) if inner.first() != Some(&COMPRESSED) => {
@@ -338,16 +339,19 @@ pub(crate) fn restore_block(
             partition.set_joined(marks.joined);
             // Tombstones are held until all blocks are restored, since the blocks have changes from before the horizon.
             partition.hold_tombstones(true);
-            partition.set_stable_horizon(marks.horizon);
+            partition.set_gc_watermark(marks.horizon);
             for (database, floor) in marks.floors {
                 partition.merge(database, &Effect::Clear, floor, access);
             }
             Ok(0)
         }
         COPY => {
-            let copy = rest.get(2..).and_then(decode_copy).ok_or(Problem::Block)?;
-            partition.change_copy(|own| *own = copy);
-            if let Some(encoded @ [_, ..]) = rest.get(2 + COPY_BYTES..)
+            let copy = rest
+                .get(2..)
+                .and_then(decode_replica)
+                .ok_or(Problem::Block)?;
+            partition.change_replica(|own| *own = copy);
+            if let Some(encoded @ [_, ..]) = rest.get(2 + REPLICA_BYTES..)
                 && let Some(index) = partition.log_index()
             {
                 *index = LogIndex::decode(encoded).ok_or(Problem::Block)?;
@@ -371,7 +375,7 @@ pub(crate) fn restore_block(
                 .and_then(<[u8]>::split_first_chunk)
                 .ok_or(Problem::Block)?;
             replay_modes(partition, Modes::decode(modes).ok_or(Problem::Block)?);
-            partition.show(Half::Merging);
+            partition.show(ConsistencyMode::Eventual);
             let latest = Version::from_bits(u64::from_le_bytes(*latest));
             partition.clock().observe(latest);
             Ok(0)

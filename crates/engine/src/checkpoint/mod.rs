@@ -2,7 +2,7 @@
 //! deleted.
 //!
 //! `blocks.rs` documents the content of a file's blocks. The metadata of a file consists of the number of partitions
-//! and the format, `u16` each, then pairs of an actor `u16` and the offset `u64` up to which its records were received: those
+//! and the format, `u16` each, then pairs of an incarnation `u16` and the offset `u64` up to which its records were received: those
 //! that are merged, a pair of zeros, and changes that have one order. While history is retained, a pair of zero and `u64::MAX`
 //! and the state of that follow.
 
@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 use coterie_base::lock::Mutex;
 use coterie_disk::wal::LogOffset;
 use coterie_disk::wal::checkpoint::{Checkpoint, CheckpointError as FileError, CheckpointWriter};
-use coterie_protocol::{Actor, Partitions};
-use coterie_store::{Half, Walker};
+use coterie_protocol::{Incarnation, Partitions};
+use coterie_store::{ConsistencyMode, Walker};
 use tokio::sync::watch;
 
 use crate::Engine;
@@ -32,14 +32,14 @@ const REST_FACTOR: u32 = 1;
 const WORK: Duration = Duration::from_micros(500);
 /// Longest rest. A longer burst has mostly waited for the disk or the core.
 const REST_MAX: Duration = Duration::from_millis(4);
-/// Size of a [`layout_payload`], and of an actor with its offset, in bytes.
+/// Size of a [`layout_payload`], and of an incarnation with its offset, in bytes.
 pub(crate) const LAYOUT_BYTES: usize = 4;
 const MARK_BYTES: usize = 10;
 const BEFORE_RETENTION: [u8; MARK_BYTES] = [0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
 
 pub(crate) use blocks::database_of;
 pub(crate) use blocks::{
-    DAMAGED, Saved, begin_plain, encode_entry, encode_part, entries_of, has_shelves, into_effects,
+    DAMAGED, Saved, begin_plain, encode_entry, encode_part, entries_of, has_pages, into_effects,
     restore_block, restore_plain,
 };
 pub(crate) use manifest::Manifest;
@@ -317,11 +317,11 @@ impl Engine {
 
     fn checkpoint_metadata(&self) -> Vec<u8> {
         let mut metadata = layout_payload(self.store.layout());
-        let merged = self.marks.all(Half::Merging);
-        let between = (Actor::default(), LogOffset::ZERO);
-        let ordered = self.marks.all(Half::Ordered);
-        for (actor, offset) in merged.into_iter().chain([between]).chain(ordered) {
-            metadata.extend_from_slice(&actor.0.to_le_bytes());
+        let merged = self.marks.all(ConsistencyMode::Eventual);
+        let between = (Incarnation::default(), LogOffset::ZERO);
+        let linearizable = self.marks.all(ConsistencyMode::Linearizable);
+        for (incarnation, offset) in merged.into_iter().chain([between]).chain(linearizable) {
+            metadata.extend_from_slice(&incarnation.0.to_le_bytes());
             metadata.extend_from_slice(&offset.to_u64().to_le_bytes());
         }
         if self.keeps_changes() {
@@ -347,19 +347,21 @@ pub(crate) fn split_metadata(metadata: &[u8]) -> (&[u8], &[u8]) {
     rest.split_at(last.map_or(rest.len(), |last| (last + 1) * MARK_BYTES))
 }
 
-/// Returns the received offsets in a checkpoint's metadata, by actor.
-pub(crate) fn decode_received(metadata: &[u8]) -> impl Iterator<Item = (Half, Actor, LogOffset)> {
+/// Returns the received offsets in a checkpoint's metadata, by incarnation.
+pub(crate) fn decode_received(
+    metadata: &[u8],
+) -> impl Iterator<Item = (ConsistencyMode, Incarnation, LogOffset)> {
     let (marks, _) = split_metadata(metadata).0.as_chunks::<MARK_BYTES>();
-    let mut half = Half::Merging;
+    let mut mode = ConsistencyMode::Eventual;
     marks.iter().filter_map(move |mark| {
-        let (actor, offset) = mark.split_first_chunk()?;
+        let (incarnation, offset) = mark.split_first_chunk()?;
         let offset = u64::from_le_bytes(*offset.first_chunk()?);
-        let actor = Actor(u16::from_le_bytes(*actor));
-        if actor == Actor::default() {
-            half = Half::Ordered;
+        let incarnation = Incarnation(u16::from_le_bytes(*incarnation));
+        if incarnation == Incarnation::default() {
+            mode = ConsistencyMode::Linearizable;
             return None;
         }
-        Some((half, actor, LogOffset::from_u64(offset)))
+        Some((mode, incarnation, LogOffset::from_u64(offset)))
     })
 }
 

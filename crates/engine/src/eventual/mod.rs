@@ -6,12 +6,12 @@ pub(crate) mod tests;
 use std::collections::BTreeMap;
 
 use coterie_base::lock::Mutex;
+use coterie_consensus::ReplicaState;
 use coterie_disk::wal::{LogOffset, RecordHeader};
-use coterie_order::PartitionCopy;
-use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
-use coterie_store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_actor};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId, Stamp, Version};
+use coterie_store::effect::{Effect, Effects, MalformedEffect, Stamped, encode_incarnation};
 use coterie_store::value::cold::{ColdError, Wait};
-use coterie_store::{Half, Merged, Partition, PartitionGuard};
+use coterie_store::{ConsistencyMode, Merged, Partition, PartitionGuard};
 use smallvec::SmallVec;
 
 use crate::records::{COORDINATED, FORGET, RECEIVED};
@@ -19,42 +19,44 @@ use crate::{Engine, MANY};
 
 type Guards<'a> = SmallVec<PartitionGuard<'a>, 1>;
 
-/// For each actor, the offset in its log up to which everything for this node has been received: of what replicas merge, and
+/// For each incarnation, the offset in its log up to which everything for this node has been received: of what replicas merge, and
 /// of changes that have one order.
 #[derive(Default)]
-pub(crate) struct Marks(Mutex<BTreeMap<(Half, Actor), LogOffset>>);
+pub(crate) struct Marks(Mutex<BTreeMap<(ConsistencyMode, Incarnation), LogOffset>>);
 
 impl Marks {
-    pub fn raise(&self, half: Half, actor: Actor, offset: LogOffset) {
+    pub fn raise(&self, mode: ConsistencyMode, incarnation: Incarnation, offset: LogOffset) {
         let mut marks = self.0.lock();
-        let mark = marks.entry((half, actor)).or_insert(LogOffset::ZERO);
+        let mark = marks.entry((mode, incarnation)).or_insert(LogOffset::ZERO);
         *mark = (*mark).max(offset);
     }
 
-    fn get(&self, half: Half, actor: Actor) -> LogOffset {
-        let found = self.0.lock().get(&(half, actor)).copied();
+    fn get(&self, mode: ConsistencyMode, incarnation: Incarnation) -> LogOffset {
+        let found = self.0.lock().get(&(mode, incarnation)).copied();
         found.unwrap_or(LogOffset::ZERO)
     }
 
-    /// Returns all marks of a half. States of keys come from no actor, and have none.
-    pub fn all(&self, half: Half) -> Vec<(Actor, LogOffset)> {
+    /// Returns all marks of a half. States of keys come from no incarnation, and have none.
+    pub fn all(&self, mode: ConsistencyMode) -> Vec<(Incarnation, LogOffset)> {
         let marks = self.0.lock();
         let those = marks
             .iter()
-            .filter(|((of, actor), _)| *of == half && *actor != Actor::default());
-        those.map(|((_, actor), at)| (*actor, *at)).collect()
+            .filter(|((of, incarnation), _)| *of == mode && *incarnation != Incarnation::default());
+        those
+            .map(|((_, incarnation), at)| (*incarnation, *at))
+            .collect()
     }
 }
 
 impl Engine {
-    /// Returns the offset in an actor's log up to which everything for this node has been received, of one half.
-    pub fn received(&self, half: Half, origin: Actor) -> LogOffset {
-        self.marks.get(half, origin)
+    /// Returns the offset in an incarnation's log up to which everything for this node has been received, of one half.
+    pub fn received(&self, mode: ConsistencyMode, origin: Incarnation) -> LogOffset {
+        self.marks.get(mode, origin)
     }
 
     /// Records the offset in the origin's log up to which everything for this node has been received, of one half.
-    pub fn note_received(&self, half: Half, origin: Actor, offset: LogOffset) {
-        self.marks.raise(half, origin, offset);
+    pub fn note_received(&self, mode: ConsistencyMode, origin: Incarnation, offset: LogOffset) {
+        self.marks.raise(mode, origin, offset);
     }
 
     /// Prefetches the key of the first of these effects, while earlier effects are merged.
@@ -76,13 +78,13 @@ impl Engine {
     }
 
     /// Merges a record that a peer coordinated, and appends it to the log. Idempotent. `effects` is the payload without
-    /// its actor, `origin_end` the end of the record in the peer's log. Returns the offset up to which this node's log must
+    /// its incarnation, `origin_end` the end of the record in the peer's log. Returns the offset up to which this node's log must
     /// be stored for the record to be stored.
     ///
     /// The caller must have checked that the log has room, and calls [`Engine::note_received`] once the record is stored.
     pub fn receive(
         &self,
-        origin: Actor,
+        origin: Incarnation,
         origin_end: LogOffset,
         version: Version,
         partition: PartitionId,
@@ -101,7 +103,7 @@ impl Engine {
     /// The same for a record of one partition, without blocking for cold values.
     pub async fn receive_loaded(
         &self,
-        origin: (Actor, LogOffset),
+        origin: (Incarnation, LogOffset),
         record @ (_, partition, database): (Version, PartitionId, DatabaseId),
         effects: &[u8],
     ) -> Result<LogOffset, MalformedEffect> {
@@ -117,7 +119,7 @@ impl Engine {
     fn receive_locked(
         &self,
         mut guards: Guards<'_>,
-        (origin, origin_end): (Actor, LogOffset),
+        (origin, origin_end): (Incarnation, LogOffset),
         (version, partition, database): (Version, PartitionId, DatabaseId),
         effects: &[u8],
     ) -> Result<LogOffset, MalformedEffect> {
@@ -165,7 +167,7 @@ impl Engine {
                 database,
                 kind: RECEIVED,
             };
-            self.append_received(header, Actor::default(), LogOffset::ZERO, state);
+            self.append_received(header, Incarnation::default(), LogOffset::ZERO, state);
             self.waited_keys.changed(database, state);
         }
         self.unlock(guards);
@@ -186,11 +188,11 @@ impl Engine {
                     .for_each(|&(database, key)| missing.add_key(it, database, key))
             })
             .await;
-        let Some(actor) = self.store.actor() else {
+        let Some(incarnation) = self.store.incarnation() else {
             return Ok(None);
         };
         let mut payload = Vec::new();
-        encode_actor(actor, &mut payload);
+        encode_incarnation(incarnation, &mut payload);
         let before = payload.len();
         for &(database, key) in keys {
             guard.try_encode_state(database, key, Wait::No, &mut payload)?;
@@ -218,7 +220,7 @@ impl Engine {
 
     /// Empties a partition, unless this node leads it: then it has the only copy that others can go on from, as far as it knows.
     fn empty(&self, guard: &mut PartitionGuard<'_>) {
-        if !(guard.is_ordered() && guard.is_led()) {
+        if !(guard.is_linearizable_replica() && guard.is_led()) {
             guard.index_position(self.log.appended());
             guard.empty();
             self.log_forgotten(guard, &[]);
@@ -235,16 +237,16 @@ impl Engine {
             // An ordered copy may have gaps from the time between two moves here.
             self.empty(&mut guard);
         }
-        guard.show(Half::Merging);
+        guard.show(ConsistencyMode::Eventual);
         if guard.joined() != since {
             guard.set_joined(since);
             guard.clear_all();
             let garbage = guard.take_garbage();
-            guard.show(Half::Ordered);
+            guard.show(ConsistencyMode::Linearizable);
             // Changes may have passed by between two moves here.
-            if (guard.copy()).is_some_and(|copy| copy.is_in_step() && !copy.leads()) {
-                guard.change_copy(PartitionCopy::miss);
-                self.log_copy(&mut guard);
+            if (guard.replica()).is_some_and(|copy| copy.is_in_sync() && !copy.leads()) {
+                guard.change_replica(ReplicaState::miss);
+                self.log_replica(&mut guard);
             }
             self.log_forgotten(&mut guard, &since.0.to_le_bytes());
             self.unlock([guard]);
@@ -253,7 +255,7 @@ impl Engine {
     }
 
     fn log_forgotten(&self, guard: &mut PartitionGuard<'_>, payload: &[u8]) {
-        let version = match guard.is_ordered() {
+        let version = match guard.is_linearizable_replica() {
             true => guard.adopt(Version::ZERO),
             false => guard.version(),
         };
@@ -269,12 +271,12 @@ impl Engine {
     pub(crate) fn append_received(
         &self,
         header: RecordHeader,
-        origin: Actor,
+        origin: Incarnation,
         origin_end: LogOffset,
         effects: &[u8],
     ) -> LogOffset {
         let mut payload = Vec::with_capacity(effects.len() + 16);
-        encode_actor(origin, &mut payload);
+        encode_incarnation(origin, &mut payload);
         payload.extend_from_slice(&origin_end.to_u64().to_le_bytes());
         payload.extend_from_slice(effects);
         self.log.append(header, &payload)
@@ -291,7 +293,7 @@ impl Engine {
         let ids = self
             .partitions_of(partition, database, effects)?
             .into_iter();
-        Ok(ids.map(|id| self.store.lock_merging(id)).collect())
+        Ok(ids.map(|id| self.store.lock_eventual(id)).collect())
     }
 
     /// Checks a record, and returns the partitions that it needs.
@@ -306,7 +308,7 @@ impl Engine {
         }
         let mut ids = SmallVec::<PartitionId, 16>::new();
         let mut everywhere = false;
-        for effect in Effects::new(database, effects).of(Half::Merging) {
+        for effect in Effects::new(database, effects).of(ConsistencyMode::Eventual) {
             match effect?.1.key() {
                 Some(key) => {
                     let id = self.store.partition_of(key);
@@ -358,7 +360,7 @@ impl Engine {
 
     /// Runs maintenance on a partition. The garbage is freed after the lock is released.
     pub fn tidy(&self, partition: PartitionId, work: impl FnOnce(&mut Partition)) {
-        let mut guard = self.store.lock_merging(partition);
+        let mut guard = self.store.lock_eventual(partition);
         work(&mut guard);
         // A horizon removes the keys that expired before it, and consumers take those for delivered.
         if guard.has_unlogged() && self.has_room_for_expiries() {

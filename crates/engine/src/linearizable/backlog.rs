@@ -12,8 +12,8 @@ use coterie_base::lock::{Mutex, MutexGuard, place};
 use coterie_base::supervision::vital_thread;
 use coterie_base::test_hooks::{has_threads, watch};
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_consensus::ReplicaState;
 use coterie_disk::wal::LogOffset;
-use coterie_order::PartitionCopy;
 use coterie_protocol::{PartitionId, Version};
 use coterie_store::PartitionGuard;
 use coterie_store::effect::{Effects, MalformedEffect};
@@ -44,7 +44,7 @@ pub(crate) struct Backlogs {
 
 struct Backlog {
     /// The copy and its version as they will be when everything is applied.
-    copy: PartitionCopy,
+    copy: ReplicaState,
     version: Version,
     waiting: VecDeque<(Change, Box<[u8]>)>,
     /// The memory of those; `None` if none may wait.
@@ -56,7 +56,7 @@ struct Backlog {
 impl Backlog {
     fn of(guard: &PartitionGuard<'_>, reserved: Option<Reservation>) -> Backlog {
         Backlog {
-            copy: guard.copy().cloned().unwrap_or_default(),
+            copy: guard.replica().cloned().unwrap_or_default(),
             version: guard.version(),
             waiting: VecDeque::new(),
             reserved,
@@ -103,7 +103,7 @@ impl Backlogs {
     }
 
     /// Returns the copy of a partition with all of its backlog, if it has one.
-    pub fn copy_of(&self, partition: PartitionId) -> Option<PartitionCopy> {
+    pub fn replica_of(&self, partition: PartitionId) -> Option<ReplicaState> {
         let all = self.is_any().then(|| self.all.lock())?;
         all.get(&partition).map(|backlog| backlog.copy.clone())
     }
@@ -124,7 +124,7 @@ impl Backlogs {
         }
         // Otherwise a recovery would take the wrong records for part of a checkpoint.
         debug_assert_eq!(guard.version(), backlog.version);
-        debug_assert_eq!(guard.copy(), Some(&backlog.copy));
+        debug_assert_eq!(guard.replica(), Some(&backlog.copy));
         self.end(all, guard.id());
         None
     }
@@ -195,7 +195,7 @@ impl Engine {
         let guard = self.store.lock(change.partition);
         // To a copy that waits to be filled, each edit of a large string would look like long padding, and take a thread.
         if guard
-            .copy()
+            .replica()
             .is_some_and(|it| !it.would_take(change.from, change.end))
         {
             return Ok(Ok(None));
@@ -248,7 +248,7 @@ impl Engine {
 
     /// Returns whether a partition has a backlog.
     pub fn has_backlog(&self, partition: PartitionId) -> bool {
-        self.backlogs.copy_of(partition).is_some()
+        self.backlogs.replica_of(partition).is_some()
     }
 
     /// Waits until a partition has no backlog.

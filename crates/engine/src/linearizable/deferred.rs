@@ -18,10 +18,10 @@ use coterie_store::{Entry, Partition, PartitionGuard, ValueType};
 use crate::checkpoint::{DAMAGED, begin_plain, encode_entry, encode_part};
 use crate::spool::{Interruptions, Spool, can_spool};
 use crate::transaction::long_commands::Needs;
-use crate::{Engine, LONG_PIECE_BYTES};
+use crate::{Engine, LONG_CHUNK_BYTES};
 
-/// Number of shelves of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
-const VERIFIED_SHELVES_MAX: usize = 2048;
+/// Number of pages of a key that are checked before it is sent, up to about 1 GiB. The receiver's stream waits meanwhile.
+const VERIFIED_PAGES_MAX: usize = 2048;
 /// Size of the values that are read together, in bytes.
 const BYTES_MAX: usize = 256 << 10;
 /// Size from which a block takes no further part.
@@ -169,7 +169,7 @@ impl Deferred {
 
     /// Takes over an entry unless it is quick to encode under its lock. Returns whether it did.
     pub(crate) fn add(&mut self, partition: &Partition, entry: &Entry) -> bool {
-        self.is_merged = partition.is_replicated();
+        self.is_merged = partition.is_eventually_consistent();
         if entry.is_stub() {
             self.add_whole(partition, entry);
             return true;
@@ -180,7 +180,7 @@ impl Deferred {
         if !self.is_merged && !needs_spool && self.may_split(entry) {
             let reader = ValueReader::new(entry, self.derived, self.reservation.pool());
             self.add_long(entry, Rest::Snapshot(reader));
-        } else if entry.allocated_bytes() > LONG_PIECE_BYTES {
+        } else if entry.allocated_bytes() > LONG_CHUNK_BYTES {
             self.locked.push(entry.key().into());
         } else {
             return false;
@@ -280,10 +280,10 @@ impl Deferred {
 
     /// Appends the long keys that are damaged. The first block replaces the receiver's keys, so later ones would be too late
     /// for it to salvage them.
-    fn pass_on_damaged_shelves(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
+    fn pass_on_damaged_pages(&mut self, block: &mut Vec<u8>) -> Result<(), UnreadableKey> {
         for long in std::mem::take(&mut self.long) {
             let verified = match &long.rest {
-                Rest::Snapshot(reader) => reader.verify(VERIFIED_SHELVES_MAX),
+                Rest::Snapshot(reader) => reader.verify(VERIFIED_PAGES_MAX),
                 Rest::Loaded { .. } | Rest::Spooled(_) => Ok(()),
             };
             match verified {
@@ -310,7 +310,7 @@ impl Deferred {
             begin_plain(self.database, block);
         }
         if !std::mem::replace(&mut self.is_begun, true) && on_damage == OnDamage::PassOn {
-            self.pass_on_damaged_shelves(block)?;
+            self.pass_on_damaged_pages(block)?;
         }
         let mut whole = std::mem::take(&mut self.whole);
         for header in std::mem::take(&mut self.headers) {
@@ -325,7 +325,7 @@ impl Deferred {
     }
 
     fn add_loaded(&mut self, entry: Entry, block: &mut Vec<u8>) {
-        if self.is_merged || !self.may_split(&entry) || entry.allocated_bytes() <= LONG_PIECE_BYTES
+        if self.is_merged || !self.may_split(&entry) || entry.allocated_bytes() <= LONG_CHUNK_BYTES
         {
             return self.put(&entry, block);
         }

@@ -11,9 +11,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::Clock;
+use coterie_consensus::Position;
 use coterie_disk::wal::durable::{self, Readers};
-use coterie_order::Position;
-use coterie_protocol::{Actor, PartitionId, Stamp};
+use coterie_protocol::{Incarnation, PartitionId, Stamp};
 use coterie_store::effect::Effects;
 use coterie_store::linearizable::divergence::is_replayed;
 
@@ -135,7 +135,7 @@ fn write(change: &LoggedChange<'_>, output: &mut dyn Write) -> io::Result<()> {
     )?;
     let first = (
         change.database,
-        Stamp::new(change.version, Actor::default()),
+        Stamp::new(change.version, Incarnation::default()),
     );
     print_effects(first, change.effects, usize::MAX, output)?;
     writeln!(output)

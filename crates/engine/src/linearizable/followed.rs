@@ -2,18 +2,18 @@
 
 use std::borrow::Cow;
 
+use coterie_consensus::{Position, ReplicaState, Term};
 use coterie_disk::wal::{LogOffset, RecordHeader};
-use coterie_order::{PartitionCopy, Position, Term};
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Version};
 use coterie_store::effect::{
-    Effect, Effects, MalformedEffect, Timing, encode_actor, encode_database, is_expiry,
+    Effect, Effects, MalformedEffect, Timing, encode_database, encode_incarnation, is_expiry,
 };
 use coterie_store::linearizable::region::is_mark;
-use coterie_store::{Half, Partition, PartitionGuard};
+use coterie_store::{ConsistencyMode, Partition, PartitionGuard};
 
 use crate::linearizable::moved::Moved;
 use crate::records::FOLLOWED;
-use crate::{Engine, LONG_PIECE_BYTES};
+use crate::{Engine, LONG_CHUNK_BYTES};
 
 /// Tells whether a copy that is being filled has the keys at a place.
 pub type IsThere<'a> = &'a dyn Fn((DatabaseId, u64)) -> bool;
@@ -24,7 +24,7 @@ pub(crate) type Logged = Result<Option<LogOffset>, MalformedEffect>;
 /// A change of a leader, without its effects.
 #[derive(Clone, Copy)]
 pub struct Change {
-    pub from: Actor,
+    pub from: Incarnation,
     /// Where its record ends in the leader's log.
     pub end: LogOffset,
     /// Up to where all replicas have that log.
@@ -49,11 +49,11 @@ impl Change {
     /// Appends what that record has before the effects.
     pub(crate) fn encode_origin(&self, version: Version, out: &mut Vec<u8>) {
         // Readers of the history need the leader's time, which tells the keys that the change found expired.
-        if version.millis() != self.version.millis() || self.from == Actor::default() {
-            encode_actor(Actor::default(), out);
+        if version.millis() != self.version.millis() || self.from == Incarnation::default() {
+            encode_incarnation(Incarnation::default(), out);
             out.extend_from_slice(&self.version.to_bits().to_le_bytes());
         }
-        encode_actor(self.from, out);
+        encode_incarnation(self.from, out);
         out.extend_from_slice(&self.end.to_u64().to_le_bytes());
     }
 }
@@ -78,15 +78,15 @@ pub(crate) struct Checked {
 impl Engine {
     /// Returns up to where this node has a leader's log. Crash recovery restores [`Engine::received`] only from changes, so
     /// in a term without writes, only the positions tell that the start has arrived.
-    pub fn followed_up_to(&self, leader: Actor) -> LogOffset {
-        let received = self.received(Half::Ordered, leader);
+    pub fn followed_up_to(&self, leader: Incarnation) -> LogOffset {
+        let received = self.received(ConsistencyMode::Linearizable, leader);
         // After a crash between two of its sections, the start of a group has to come again.
         if self.is_partial() {
             return received;
         }
-        let copies = self.store.ids().map(|id| self.copy_of(id));
+        let copies = self.store.ids().map(|id| self.replica_of(id));
         copies
-            .filter(|copy| copy.is_in_step() && copy.promised().leader() == leader)
+            .filter(|copy| copy.is_in_sync() && copy.voted_term().leader() == leader)
             .map(|copy| copy.position().end)
             .fold(received, Ord::max)
     }
@@ -96,7 +96,7 @@ impl Engine {
     /// which keys it has. All replicas have the leader's log up to `everywhere`.
     pub fn follow(
         &self,
-        from: Actor,
+        from: Incarnation,
         (end, everywhere): (LogOffset, LogOffset),
         (version, partition, database): (Version, PartitionId, DatabaseId),
         effects: &[u8],
@@ -128,9 +128,11 @@ impl Engine {
                 Cow::Borrowed(effects),
             ),
             Some((term, is_there)) => {
-                guard.copy().filter(|copy| copy.is_filled_in(term))?;
+                guard
+                    .replica()
+                    .filter(|copy| copy.is_receiving_snapshot_in(term))?;
                 let pinned = self.pin_for(&guard, database, effects);
-                let is_long = effects.len() > LONG_PIECE_BYTES || pinned.is_none();
+                let is_long = effects.len() > LONG_CHUNK_BYTES || pinned.is_none();
                 let _held = is_long.then(|| self.hold_for_long(&guard));
                 let effects = those_of(&guard, database, effects, is_there);
                 let version = self.apply_effects(&mut guard, (change.version, database), &effects);
@@ -203,7 +205,7 @@ impl Engine {
         effects: &[u8],
     ) -> Result<Checked, MalformedEffect> {
         let (mut checked, mut last_key) = (Checked::default(), None);
-        let mut reader = Effects::new(database, effects).of(Half::Ordered);
+        let mut reader = Effects::new(database, effects).of(ConsistencyMode::Linearizable);
         while let Some(effect) = reader.next() {
             let (_, effect) = effect?;
             if let Some(key) = effect.key()
@@ -275,8 +277,8 @@ impl Engine {
 
 /// Advances a copy to a change if that is its next one. Returns its position before.
 pub(crate) fn take(guard: &mut Partition, change: &Change) -> Option<Position> {
-    let before = guard.copy().map(PartitionCopy::position);
-    let is_next = guard.change_copy(|copy| copy.take(change.from, change.end));
+    let before = guard.replica().map(ReplicaState::position);
+    let is_next = guard.change_replica(|copy| copy.take(change.from, change.end));
     before.filter(|_| is_next)
 }
 

@@ -244,7 +244,7 @@ fn taken_at_once<'s, 'a>(
         let (guard, part) = (&locked.guards[index_of(&locked.indices, step)], &step.part);
         effects += part.checked.steps;
         guard
-            .copy()
+            .replica()
             .is_none_or(|it| !it.would_take(part.change.from, part.change.end))
             || effects > EFFECTS_MAX
             || guard.may_have_stubs()

@@ -1,9 +1,9 @@
-//! Changes the replicas of a group's partitions together. `crates/order/src/group.rs` has the rules.
+//! Changes the replicas of a group's partitions together. `crates/consensus/src/group.rs` has the rules.
 
 use coterie_base::test_hooks::has_threads;
+use coterie_consensus::{Position, ReplicaState, Standing, Term, group};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, Standing, Term, group};
-use coterie_protocol::{Actor, PartitionId, Version};
+use coterie_protocol::{Incarnation, PartitionId, Version};
 use coterie_store::effect::{Effects, MalformedEffect};
 use coterie_store::{Partition, PartitionGuard};
 
@@ -11,7 +11,7 @@ use crate::linearizable::backlog::EFFECTS_MAX;
 use crate::linearizable::followed::{Change, Checked, take};
 use crate::linearizable::moved::Moved;
 use crate::linearizable::{next_header, start_of};
-use crate::records::payloads::encode_copy;
+use crate::records::payloads::encode_replica;
 use crate::records::sections::{self, Section};
 use crate::records::{COPY, EFFECTS, START};
 use crate::transaction::precopy::LONG_CHANGE_BYTES;
@@ -90,7 +90,7 @@ impl Engine {
         }
         let end = self.log_sections(guards[0].version(), &payload);
         for guard in &mut guards {
-            guard.change_copy(|copy| copy.lead(Position::new(term, end)));
+            guard.change_replica(|copy| copy.lead(Position::new(term, end)));
             self.note_standing(guard);
         }
         Some(end)
@@ -99,20 +99,20 @@ impl Engine {
     /// Before a partition votes in a term: has all of its group stop following the earlier leader, in one record. Otherwise
     /// the others would take in their halves of later transactions (G2).
     pub(crate) fn leave_group(&self, partition: PartitionId, next: Term) {
-        let (term, _) = self.store.promised(partition);
-        let follows = |copy: &PartitionCopy| group::follows(copy, term);
-        if !term.is_grouped() || next <= term || !follows(&self.copy_of(partition)) {
+        let (term, _) = self.store.voted_term(partition);
+        let follows = |copy: &ReplicaState| group::follows(copy, term);
+        if !term.is_grouped() || next <= term || !follows(&self.replica_of(partition)) {
             return;
         }
         let (mut guards, mut payload) = (self.lock_all(), Vec::new());
         for guard in guards
             .iter_mut()
-            .filter(|it| it.copy().is_some_and(follows))
+            .filter(|it| it.replica().is_some_and(follows))
         {
             sections::encode(next_header(guard, COPY), &mut payload, |out| {
-                guard.change_copy(|copy| {
+                guard.change_replica(|copy| {
                     copy.miss();
-                    encode_copy(copy, out);
+                    encode_replica(copy, out);
                 });
             });
         }
@@ -120,7 +120,7 @@ impl Engine {
     }
 
     pub(crate) fn standings(&self) -> Vec<Standing> {
-        Vec::from_iter(self.store.ids().map(|id| self.copy_of(id).standing()))
+        Vec::from_iter(self.store.ids().map(|id| self.replica_of(id).standing()))
     }
 
     /// Returns how this node would vote for the group.
@@ -134,16 +134,16 @@ impl Engine {
         for id in self
             .store
             .ids()
-            .filter(|id| self.store.promised(*id).0 < term)
+            .filter(|id| self.store.voted_term(*id).0 < term)
         {
-            let _ = self.promise(id, term);
+            let _ = self.vote_for(id, term);
         }
         self.note_prior_votes(term);
         // After a crash between two of its sections, the start comes again.
         if self
             .store
             .ids()
-            .any(|id| group::awaits_start(&self.copy_of(id), term))
+            .any(|id| group::awaits_start(&self.replica_of(id), term))
         {
             self.mark_behind(term);
         }
@@ -151,7 +151,7 @@ impl Engine {
 
     /// Returns whether the starts of a grouped term would bring only some partitions of a complete replica in sync (G6).
     pub fn would_become_partial(&self, starts: &[(PartitionId, StartBody)]) -> bool {
-        coterie_base::test_hooks::plant!(JoinsInPart, return false);
+        coterie_base::test_hooks::inject_bug!(JoinsInPart, return false);
         let standings = self.standings();
         let position = |id: &PartitionId| standings[id.index()].position;
         // Partitions that were never in a term would need a full resynchronization.
@@ -166,29 +166,35 @@ impl Engine {
     /// Before a partition gets in sync in a grouped term: marks all that fell out of sync within it, by a gap or a vote. Their
     /// positions would not tell that they stay behind (G3).
     pub(crate) fn mark_behind(&self, term: Term) {
-        let is_behind = |copy: &PartitionCopy| group::is_behind(copy, term);
+        let is_behind = |copy: &ReplicaState| group::is_behind(copy, term);
         let mut complete = None;
-        for id in self.store.ids().filter(|id| is_behind(&self.copy_of(*id))) {
+        for id in self
+            .store
+            .ids()
+            .filter(|id| is_behind(&self.replica_of(*id)))
+        {
             let position = *complete.get_or_insert_with(|| self.group_standing().position);
             let mut guard = self.store.lock(id);
-            if guard.copy().is_some_and(is_behind) {
-                guard.change_copy(|copy| copy.fall_behind(position));
-                self.log_copy(&mut guard);
+            if guard.replica().is_some_and(is_behind) {
+                guard.change_replica(|copy| copy.fall_behind(position));
+                self.log_replica(&mut guard);
             }
         }
     }
 
     /// Returns whether some partitions of the group are ahead of others, so that transactions may be here in part.
     pub fn is_partial(&self) -> bool {
-        self.group_standing().filling.is_some_and(Term::is_grouped)
+        self.group_standing()
+            .snapshot_transfer
+            .is_some_and(Term::is_grouped)
     }
 
-    /// Like [`Engine::abandon_filling`] for a group that is here in part.
-    pub fn abandon_partial(&self, own: Actor) {
+    /// Like [`Engine::abandon_snapshot_transfer`] for a group that is here in part.
+    pub fn abandon_partial(&self, own: Incarnation) {
         if self.is_partial() {
             for mut guard in self.lock_all() {
-                guard.change_copy(|copy| copy.abandon_filling(own));
-                self.log_copy(&mut guard);
+                guard.change_replica(|copy| copy.abandon_snapshot_transfer(own));
+                self.log_replica(&mut guard);
             }
         }
     }
@@ -315,7 +321,7 @@ impl Engine {
             };
             let version = self.apply_taken(guard, before, change, effects, &mut moved);
             part.encode(version, &mut payload);
-            coterie_base::test_hooks::plant!(
+            coterie_base::test_hooks::inject_bug!(
                 LogsSectionsApart,
                 self.log_sections(version, &std::mem::take(&mut payload))
             );

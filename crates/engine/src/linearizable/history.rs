@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_consensus::{Position, ReplicaState, State};
 use coterie_disk::wal::{LogOffset, TailError, TailReader};
-use coterie_order::{PartitionCopy, Position, State};
 use coterie_protocol::PartitionId;
 use coterie_store::linearizable::log_index::{ANCHOR_SPACING_BYTES, Anchor};
 
@@ -102,13 +102,13 @@ impl Cursor {
     fn read_state(
         &mut self,
         record: &Section<'_>,
-        copy: PartitionCopy,
+        copy: ReplicaState,
         past: &[u8],
         visit: &mut impl FnMut(LoggedChange<'_>),
     ) -> Option<()> {
         let term = self.position.term;
-        if copy.state() != State::InStep || copy.position().term <= term {
-            let is_whole = copy.standing().filling.is_none();
+        if copy.state() != State::InSync || copy.position().term <= term {
+            let is_whole = copy.standing().snapshot_transfer.is_none();
             return (is_whole && copy.position().intact() == self.position).then_some(());
         }
         for past in decode_changes(past)? {

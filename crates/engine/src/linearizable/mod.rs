@@ -1,4 +1,4 @@
-//! Ordered partitions in the log: terms, and what is known of copies. `coterie-order` has the rules.
+//! Ordered partitions in the log: terms, and what is known of copies. `coterie-consensus` has the rules.
 //!
 //! The leader's changes are [`EFFECTS`] records, like those of a single node. The other records of an ordered partition
 //! (`records.rs`) have a version of their own, so that recovery knows which of them a checkpoint has.
@@ -27,14 +27,14 @@ pub(crate) mod snapshot_transfer;
 
 use std::sync::atomic::Ordering;
 
+use coterie_consensus::{Outdated, Position, ReplicaState, Standing, State, Term};
 use coterie_disk::wal::{LogOffset, Loss, RecordHeader};
-use coterie_order::{Outdated, PartitionCopy, Position, Standing, State, Term};
-use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId, Version};
 use coterie_store::{PartitionGuard, Store};
 
 use crate::Engine;
 use crate::records::modes::Modes;
-use crate::records::payloads::{StartBody, encode_copy};
+use crate::records::payloads::{StartBody, encode_replica};
 use crate::records::{COPY, JOINED, START};
 
 /// Position, before the first term, of copies of which replicas have merged everything so far.
@@ -44,7 +44,7 @@ impl Engine {
     /// Makes every partition an ordered one, with the data that is there. If the node comes back to its cluster, an earlier
     /// version has written what is no ordered one yet: replicas merge that until the leader changes it over. Or a repair has
     /// given up all that was known of the copy.
-    pub fn set_ordered(&self, is_back: bool) {
+    pub fn begin_linearizable(&self, is_back: bool) {
         let repair = self
             .log
             .loss()
@@ -52,17 +52,17 @@ impl Engine {
         self.order_the_rest(is_back && repair.is_none(), repair);
     }
 
-    /// Before [`Engine::set_ordered`], on a member that no version before leaders has run: a partition that is not ordered has
+    /// Before [`Engine::begin_linearizable`], on a member that no version before leaders has run: a partition that is not ordered has
     /// lost the record of that in a crash, and perhaps changes behind it (R11).
-    pub fn resume_ordered(&self) {
-        coterie_base::test_hooks::plant!(TakesCrashForOldVersion, return);
+    pub fn resume_linearizable(&self) {
+        coterie_base::test_hooks::inject_bug!(TakesCrashForOldVersion, return);
         self.order_the_rest(false, self.log.loss().or(Some(Loss::Reboot)));
     }
 
     fn order_the_rest(&self, was_merged: bool, loss: Option<Loss>) {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
-            if guard.is_ordered() {
+            if guard.is_linearizable_replica() {
                 continue;
             }
             self.flush_expiries(&mut guard);
@@ -78,10 +78,10 @@ impl Engine {
                 LogOffset::ZERO
             };
             let position = Position::new(Term::ZERO, end);
-            let copy = PartitionCopy::restored(Term::ZERO, position, State::Apart, false);
-            guard.change_copy(|own| *own = copy);
+            let copy = ReplicaState::restored(Term::ZERO, position, State::OutOfSync, false);
+            guard.change_replica(|own| *own = copy);
             if let Some(loss) = loss {
-                guard.change_copy(|copy| own_up(copy, loss));
+                guard.change_replica(|copy| own_up(copy, loss));
             }
             if !guard.merged().is_empty() {
                 let modes = Modes {
@@ -91,7 +91,7 @@ impl Engine {
                 };
                 self.log_modes(&mut guard, &modes);
             }
-            self.log_copy(&mut guard);
+            self.log_replica(&mut guard);
         }
     }
 
@@ -100,11 +100,11 @@ impl Engine {
         let (mut intents, mut was_member) = (Vec::new(), false);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
-            if guard.is_ordered() || !guard.merged().is_empty() {
+            if guard.is_linearizable_replica() || !guard.merged().is_empty() {
                 intents.extend(guard.intents_mut().map(std::mem::take));
                 guard.go_alone();
                 was_member = true;
-                self.log_ordered(&mut guard, COPY, &[]);
+                self.log_linearizable(&mut guard, COPY, &[]);
             }
         }
         if was_member {
@@ -114,24 +114,24 @@ impl Engine {
     }
 
     /// Makes a copy electable if it was being filled when its cluster was recovered.
-    pub fn abandon_filling(&self, partition: PartitionId, own: Actor) {
+    pub fn abandon_snapshot_transfer(&self, partition: PartitionId, own: Incarnation) {
         let mut guard = self.store.lock(partition);
         if guard
-            .copy()
-            .is_some_and(|copy| copy.standing().filling.is_some())
+            .replica()
+            .is_some_and(|copy| copy.standing().snapshot_transfer.is_some())
         {
-            guard.change_copy(|copy| copy.abandon_filling(own));
-            self.log_copy(&mut guard);
+            guard.change_replica(|copy| copy.abandon_snapshot_transfer(own));
+            self.log_replica(&mut guard);
         }
     }
 
     /// Drops a copy that a recovered cluster does not use, and its vote: the terms there may be lower.
-    pub fn reset_copy(&self, partition: PartitionId) {
+    pub fn reset_replica(&self, partition: PartitionId) {
         self.forget(partition, Epoch(u64::MAX));
         let mut guard = self.store.lock(partition);
-        if guard.is_ordered() {
-            guard.change_copy(|copy| *copy = PartitionCopy::default());
-            self.log_copy(&mut guard);
+        if guard.is_linearizable_replica() {
+            guard.change_replica(|copy| *copy = ReplicaState::default());
+            self.log_replica(&mut guard);
         }
     }
 
@@ -146,40 +146,40 @@ impl Engine {
     }
 
     /// Returns what is known of the copy of a partition. Its position may lack the change of a long command that is ending.
-    pub fn copy_of(&self, partition: PartitionId) -> PartitionCopy {
+    pub fn replica_of(&self, partition: PartitionId) -> ReplicaState {
         loop {
-            if let Some(copy) = self.try_copy_of(partition) {
+            if let Some(copy) = self.try_replica_of(partition) {
                 return copy;
             }
         }
     }
 
     /// The same, unless the partition stays locked.
-    pub fn try_copy_of(&self, partition: PartitionId) -> Option<PartitionCopy> {
+    pub fn try_replica_of(&self, partition: PartitionId) -> Option<ReplicaState> {
         let stored = || {
             Some(
                 self.store
                     .lock_briefly(partition)?
-                    .copy()
+                    .replica()
                     .cloned()
                     .unwrap_or_default(),
             )
         };
-        self.backlogs.copy_of(partition).or_else(stored)
+        self.backlogs.replica_of(partition).or_else(stored)
     }
 
-    pub(crate) fn log_copy(&self, guard: &mut PartitionGuard<'_>) -> LogOffset {
+    pub(crate) fn log_replica(&self, guard: &mut PartitionGuard<'_>) -> LogOffset {
         let mut payload = Vec::new();
-        if let Some(copy) = guard.copy() {
-            encode_copy(copy, &mut payload);
+        if let Some(copy) = guard.replica() {
+            encode_replica(copy, &mut payload);
         }
-        let end = self.log_ordered(guard, COPY, &payload);
+        let end = self.log_linearizable(guard, COPY, &payload);
         guard.index_logged_state();
         guard.index_position(end);
         end
     }
 
-    pub(crate) fn log_ordered(
+    pub(crate) fn log_linearizable(
         &self,
         guard: &mut PartitionGuard<'_>,
         kind: u8,
@@ -196,7 +196,7 @@ impl Engine {
     ///
     /// # Errors
     /// A later term was promised already.
-    pub fn promise(
+    pub fn vote_for(
         &self,
         partition: PartitionId,
         term: Term,
@@ -204,17 +204,17 @@ impl Engine {
         self.leave_group(partition, term);
         let mut guard = self.store.lock(partition);
         self.tell_time(&mut guard);
-        let standing = guard.change_copy(|copy| copy.promise(term))?;
-        coterie_base::test_hooks::plant!(UnsyncedPromise, {
-            self.log_copy(&mut guard);
+        let standing = guard.change_replica(|copy| copy.vote_for(term))?;
+        coterie_base::test_hooks::inject_bug!(UnsyncedVote, {
+            self.log_replica(&mut guard);
             return Ok((standing, LogOffset::ZERO));
         });
-        Ok((standing, self.log_copy(&mut guard)))
+        Ok((standing, self.log_replica(&mut guard)))
     }
 
     /// Begins to lead a partition in a term that a majority has promised, from the position that the own promise told. Returns
     /// the end of the record with which it starts; `None` if another term was promised since, the copy has gone, or the node has
-    /// a new actor. Others lack the changes `behind` these offsets: they are told again from the first on from which they are
+    /// a new incarnation. Others lack the changes `behind` these offsets: they are told again from the first on from which they are
     /// kept.
     pub fn lead(
         &self,
@@ -227,8 +227,8 @@ impl Engine {
         let start = start_of(&self.store, &guard, term, after, behind)?;
         let mut payload = Vec::new();
         start.encode(&mut payload);
-        let end = self.log_ordered(&mut guard, START, &payload);
-        guard.change_copy(|copy| copy.lead(Position::new(term, end)));
+        let end = self.log_linearizable(&mut guard, START, &payload);
+        guard.change_replica(|copy| copy.lead(Position::new(term, end)));
         self.note_standing(&guard);
         Some(end)
     }
@@ -237,24 +237,24 @@ impl Engine {
     pub fn step_down(&self, partition: PartitionId) -> Option<Term> {
         let mut guard = self.store.lock(partition);
         let led = guard
-            .copy()
+            .replica()
             .filter(|copy| copy.leads())
-            .map(PartitionCopy::promised);
+            .map(ReplicaState::voted_term);
         if led.is_some() {
             self.tell_time(&mut guard);
-            guard.change_copy(PartitionCopy::step_down);
+            guard.change_replica(ReplicaState::step_down);
         }
         led
     }
 
     /// Records that changes may be missing that were acknowledged (R11).
-    pub(crate) fn set_short(&self, loss: Loss) {
-        coterie_base::test_hooks::plant!(HidesLostTail, return);
+    pub(crate) fn note_possible_log_loss(&self, loss: Loss) {
+        coterie_base::test_hooks::inject_bug!(HidesLostTail, return);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
-            if guard.is_ordered() {
-                guard.change_copy(|copy| own_up(copy, loss));
-                self.log_copy(&mut guard);
+            if guard.is_linearizable_replica() {
+                guard.change_replica(|copy| own_up(copy, loss));
+                self.log_replica(&mut guard);
             }
         }
     }
@@ -262,23 +262,25 @@ impl Engine {
     /// Records that the leader of a term, which goes on, has sent everything again that this node may have lost (R11).
     pub fn caught_up(&self, partition: PartitionId, term: Term) {
         let mut guard = self.store.lock(partition);
-        let is_short =
-            |copy: &PartitionCopy| copy.is_short() && copy.is_in_step() && copy.promised() == term;
-        if guard.copy().is_some_and(is_short) {
-            guard.change_copy(PartitionCopy::caught_up);
-            self.log_copy(&mut guard);
+        let may_have_lost_log = |copy: &ReplicaState| {
+            copy.may_have_lost_log() && copy.is_in_sync() && copy.voted_term() == term
+        };
+        if guard.replica().is_some_and(may_have_lost_log) {
+            guard.change_replica(ReplicaState::caught_up);
+            self.log_replica(&mut guard);
         }
     }
 
-    /// Records that changes of an actor were missed.
-    pub fn miss_changes_of(&self, actor: Actor) {
+    /// Records that changes of an incarnation were missed.
+    pub fn miss_changes_of(&self, incarnation: Incarnation) {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
-            let follows =
-                |copy: &PartitionCopy| copy.is_in_step() && copy.promised().leader() == actor;
-            if guard.copy().is_some_and(follows) {
-                guard.change_copy(PartitionCopy::miss);
-                self.log_copy(&mut guard);
+            let follows = |copy: &ReplicaState| {
+                copy.is_in_sync() && copy.voted_term().leader() == incarnation
+            };
+            if guard.replica().is_some_and(follows) {
+                guard.change_replica(ReplicaState::miss);
+                self.log_replica(&mut guard);
             }
         }
     }
@@ -293,13 +295,13 @@ impl Engine {
 
     /// Notes that the copy of a partition was emptied. Its promise stays.
     pub(crate) fn emptied(&self, guard: &mut PartitionGuard<'_>) {
-        let Some(promised) = guard.copy().map(PartitionCopy::promised) else {
+        let Some(voted_term) = guard.replica().map(ReplicaState::voted_term) else {
             return;
         };
-        let empty = PartitionCopy::restored(promised, Position::ZERO, State::Apart, false);
-        guard.change_copy(|copy| *copy = empty);
+        let empty = ReplicaState::restored(voted_term, Position::ZERO, State::OutOfSync, false);
+        guard.change_replica(|copy| *copy = empty);
         guard.intents_mut().map(std::mem::take);
-        self.log_copy(guard);
+        self.log_replica(guard);
         self.store.departed().note_discarded(guard.id());
     }
 
@@ -321,7 +323,7 @@ impl Engine {
         end: LogOffset,
         effects: Option<&[u8]>,
     ) {
-        let before = guard.change_copy(|copy| {
+        let before = guard.change_replica(|copy| {
             let before = copy.position();
             copy.wrote(end);
             before
@@ -340,9 +342,9 @@ impl Engine {
     }
 }
 
-fn own_up(copy: &mut PartitionCopy, loss: Loss) {
+fn own_up(copy: &mut ReplicaState, loss: Loss) {
     match loss {
-        Loss::Reboot => copy.set_short(),
+        Loss::Reboot => copy.note_possible_log_loss(),
         Loss::Copy => copy.set_rolled_back(),
         Loss::Repair => copy.set_damaged(),
     }
@@ -366,13 +368,13 @@ pub(crate) fn start_of(
     after: Position,
     behind: &[LogOffset],
 ) -> Option<StartBody> {
-    // Read under the lock: a renewal of the actor is either seen here, or finds the term and ends it.
-    if store.actor().is_some_and(|own| own != term.leader()) {
+    // Read under the lock: a renewal of the incarnation is either seen here, or finds the term and ends it.
+    if store.incarnation().is_some_and(|own| own != term.leader()) {
         return None;
     }
-    let copy = guard.copy()?;
-    let is_whole = !matches!(copy.state(), State::Filling(_)) && copy.position() == after;
-    if copy.promised() != term || copy.leads() || !is_whole {
+    let copy = guard.replica()?;
+    let is_whole = !matches!(copy.state(), State::SnapshotTransfer(_)) && copy.position() == after;
+    if copy.voted_term() != term || copy.leads() || !is_whole {
         return None;
     }
     let changes = |from: &LogOffset| {

@@ -5,10 +5,10 @@
 //! each replica takes no more writes, and the leader merges what all of them have.
 
 use coterie_base::databases::Databases;
+use coterie_consensus::{Position, ReplicaState, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, Term};
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
-use coterie_store::{Half, PartitionGuard};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Version};
+use coterie_store::{ConsistencyMode, PartitionGuard};
 
 use crate::Engine;
 use crate::records::modes::{Modes, replay_modes};
@@ -17,17 +17,17 @@ use crate::records::{CHANGED_OVER, MODES, Problem};
 impl Engine {
     /// Returns how a database is kept in a partition, and whether it takes no writes at the moment.
     #[inline]
-    pub fn half_of(&self, partition: PartitionId, database: DatabaseId) -> (Half, bool) {
-        if !self.store.is_merging() {
-            return (Half::Ordered, false);
+    pub fn mode_of(&self, partition: PartitionId, database: DatabaseId) -> (ConsistencyMode, bool) {
+        if !self.store.has_eventual_databases() {
+            return (ConsistencyMode::Linearizable, false);
         }
         let guard = self.store.lock(partition);
-        (guard.half_of(database), guard.closed().contains(database))
+        (guard.mode_of(database), guard.closed().contains(database))
     }
 
     /// Returns the databases that replicas merge in a partition, and those of them that take no writes at the moment.
     pub fn modes_in(&self, partition: PartitionId) -> (Databases, Databases) {
-        if !self.store.is_merging() {
+        if !self.store.has_eventual_databases() {
             return Default::default();
         }
         let guard = self.store.lock(partition);
@@ -35,8 +35,8 @@ impl Engine {
     }
 
     /// Returns whether replicas merge any database in a partition.
-    pub fn is_merging(&self, partition: PartitionId) -> bool {
-        self.store.is_merging() && !self.store.lock(partition).merged().is_empty()
+    pub fn has_eventual_databases(&self, partition: PartitionId) -> bool {
+        self.store.has_eventual_databases() && !self.store.lock(partition).merged().is_empty()
     }
 
     /// Returns whether a full disk keeps databases from beginning to merge.
@@ -48,7 +48,7 @@ impl Engine {
     pub(crate) fn log_modes(&self, guard: &mut PartitionGuard<'_>, modes: &Modes) -> LogOffset {
         let mut payload = Vec::new();
         modes.encode(&mut payload);
-        self.log_ordered(guard, MODES, &payload)
+        self.log_linearizable(guard, MODES, &payload)
     }
 
     /// Takes no more writes of these databases for the leader of a term, until they have one order or this is called again.
@@ -60,7 +60,7 @@ impl Engine {
         databases: Databases,
     ) -> bool {
         let mut guard = self.store.lock(partition);
-        if guard.copy().map(PartitionCopy::promised) != Some(term) {
+        if guard.replica().map(ReplicaState::voted_term) != Some(term) {
             return false;
         }
         if guard.closed() != databases {
@@ -87,11 +87,11 @@ impl Engine {
     ) -> Option<LogOffset> {
         let _loaded = self.load_collections(partition, &merged)?;
         let mut guard = self.store.lock(partition);
-        let leads = |copy: &PartitionCopy| copy.leads() && copy.promised() == term;
-        if !guard.copy().is_some_and(leads) {
+        let leads = |copy: &ReplicaState| copy.leads() && copy.voted_term() == term;
+        if !guard.replica().is_some_and(leads) {
             return None;
         }
-        let ordered = guard.merged().without(&merged);
+        let linearizable = guard.merged().without(&merged);
         let closed = merged.without(guard.merged());
         // Distributed transactions need a leader to end. No new ones begin in these databases.
         if guard
@@ -106,18 +106,18 @@ impl Engine {
         if !self.expire_until_now(&mut guard) && !closed.is_empty() {
             return None;
         }
-        guard.show(Half::Merging);
+        guard.show(ConsistencyMode::Eventual);
         let latest = guard.version();
-        guard.show(Half::Ordered);
+        guard.show(ConsistencyMode::Linearizable);
         // Later than all that was merged.
         let at = guard.adopt(latest.successor());
         let time_ms = self.clock_behind(at.millis(), at.millis());
         let expired_by = time_ms.unwrap_or(at.millis());
-        guard.show(Half::Merging);
-        let digests = ordered.iter();
+        guard.show(ConsistencyMode::Eventual);
+        let digests = linearizable.iter();
         let digests = digests.map(|database| (database, guard.digest_of(database, expired_by)));
         let digests = digests.collect();
-        guard.show(Half::Ordered);
+        guard.show(ConsistencyMode::Linearizable);
         self.expire_before_switch(&mut guard, expired_by);
         let modes = Modes {
             is_good: true,
@@ -129,8 +129,8 @@ impl Engine {
         };
         let mut payload = Vec::new();
         modes.encode(&mut payload);
-        let end = self.log_ordered(&mut guard, CHANGED_OVER, &payload);
-        guard.change_copy(|copy| copy.wrote(end));
+        let end = self.log_linearizable(&mut guard, CHANGED_OVER, &payload);
+        guard.change_replica(|copy| copy.wrote(end));
         replay_modes(&mut guard, modes);
         self.free(guard);
         Some(end)
@@ -140,7 +140,7 @@ impl Engine {
     /// record in the own log; `None` if the copy is not in step, or has the change already.
     pub fn follow_modes(
         &self,
-        from: Actor,
+        from: Incarnation,
         (end, version): (LogOffset, Version),
         partition: PartitionId,
         body: &[u8],
@@ -148,25 +148,25 @@ impl Engine {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
         let loaded = self.load_collections(partition, &modes.merged);
         let mut guard = self.store.lock(partition);
-        let is_next = |copy: &PartitionCopy| copy.would_take(from, end);
-        if !guard.copy().is_some_and(is_next) {
+        let is_next = |copy: &ReplicaState| copy.would_take(from, end);
+        if !guard.replica().is_some_and(is_next) {
             return Ok(None);
         }
-        guard.show(Half::Merging);
+        guard.show(ConsistencyMode::Eventual);
         let mut told = modes.digests.iter();
         let is_same = told.all(|(id, digest)| guard.digest_of(*id, modes.time()) == *digest);
-        guard.show(Half::Ordered);
+        guard.show(ConsistencyMode::Linearizable);
         if !is_same || loaded.is_none() {
             // It stays as it is until the leader has filled it.
             tracing::debug!(%partition, "eventually consistent databases differ from the leader's");
-            guard.change_copy(|copy| match copy.promised() {
+            guard.change_replica(|copy| match copy.voted_term() {
                 term if term.is_grouped() => copy.fall_behind(Position::new(term, end)),
                 _ => copy.miss(),
             });
-            self.log_copy(&mut guard);
+            self.log_replica(&mut guard);
             return Ok(None);
         }
-        guard.change_copy(|copy| copy.take(from, end));
+        guard.change_replica(|copy| copy.take(from, end));
         guard.adopt(version);
         self.expire_before_switch(&mut guard, modes.time());
         Ok(Some(self.take_modes(guard, modes)))
@@ -186,7 +186,7 @@ impl Engine {
     fn take_modes(&self, mut guard: PartitionGuard<'_>, modes: Modes) -> LogOffset {
         self.log_modes(&mut guard, &modes);
         replay_modes(&mut guard, modes);
-        let own = self.log_copy(&mut guard);
+        let own = self.log_replica(&mut guard);
         self.free(guard);
         own
     }

@@ -7,12 +7,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::clock::Clock;
 use coterie_base::databases::Databases;
+use coterie_consensus::Term;
 use coterie_disk::wal::{LogOffset, NoRoom};
-use coterie_order::Term;
-use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId};
 use coterie_store::contents::Contents;
 use coterie_store::effect::{Effect, OperationId, OperationKind};
-use coterie_store::{Half, Known};
+use coterie_store::{ConsistencyMode, Known};
 use proptest::prelude::*;
 
 use crate::eventual::tests::world::{Command, START_MS, Seen, command, key_of, make};
@@ -49,7 +49,7 @@ fn step() -> impl Strategy<Value = Step> {
 struct Node {
     directory: tempfile::TempDir,
     engine: Arc<Engine>,
-    actor: Actor,
+    incarnation: Incarnation,
     clock: Clock,
     /// Up to where the other one has its log.
     sent: LogOffset,
@@ -66,12 +66,12 @@ struct Owned {
 }
 
 impl Node {
-    fn new(actor: u16, clock: &Clock) -> Self {
+    fn new(incarnation: u16, clock: &Clock) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let node = Node {
             engine: open(directory.path()),
             directory,
-            actor: Actor(actor),
+            incarnation: Incarnation(incarnation),
             clock: clock.clone(),
             sent: LogOffset::ZERO,
         };
@@ -81,8 +81,8 @@ impl Node {
 
     /// Does what a node does when it enters its cluster.
     fn enter(&self) {
-        self.engine.store().set_actor(self.actor);
-        self.engine.set_ordered(false);
+        self.engine.store().set_incarnation(self.incarnation);
+        self.engine.begin_linearizable(false);
         self.engine.set_clock(&self.clock);
     }
 
@@ -120,7 +120,7 @@ impl Node {
         records
     }
 
-    fn take_in(&self, from: Actor, record: &Owned) {
+    fn take_in(&self, from: Incarnation, record: &Owned) {
         let (engine, partition) = (&self.engine, record.partition);
         wait_for_room(engine, record.payload.len() + 4096);
         match record.kind {
@@ -180,7 +180,7 @@ struct World {
     /// The clock of both nodes, which follows `now_ms`.
     clock_ms: Arc<AtomicU64>,
     term: Term,
-    is_merging: bool,
+    has_eventual_databases: bool,
 }
 
 impl World {
@@ -192,7 +192,7 @@ impl World {
             clock_ms,
             now_ms: START_MS,
             term: Term::ZERO,
-            is_merging: false,
+            has_eventual_databases: false,
         };
         world.elect();
         world
@@ -203,30 +203,30 @@ impl World {
     fn elect(&mut self) {
         let [leader, other] = [0, 1].map(|node| self.nodes[node].engine.clone());
         let is_known = |id| {
-            let at = other.copy_of(id).position();
-            let last = leader.copy_of(id).position();
+            let at = other.replica_of(id).position();
+            let last = leader.replica_of(id).position();
             at == last || !leader.store().lock(id).changes_since(at).is_empty()
         };
         if !leader.store().ids().all(is_known) {
             self.deliver(0);
         }
-        self.term = self.term.next(Actor(1));
+        self.term = self.term.next(Incarnation(1));
         for node in &self.nodes {
             for id in node.engine.store().ids() {
-                node.engine.promise(id, self.term).expect("a later term");
+                node.engine.vote_for(id, self.term).expect("a later term");
             }
         }
         for id in leader.store().ids() {
-            let behind = [other.copy_of(id).position().end];
-            let last = leader.copy_of(id).position();
+            let behind = [other.replica_of(id).position().end];
+            let last = leader.replica_of(id).position();
             assert!(leader.lead(id, self.term, last, &behind).is_some());
         }
     }
 
     fn deliver(&mut self, from: usize) {
-        let actor = self.nodes[from].actor;
+        let incarnation = self.nodes[from].incarnation;
         for record in self.nodes[from].records() {
-            self.nodes[1 - from].take_in(actor, &record);
+            self.nodes[1 - from].take_in(incarnation, &record);
         }
     }
 
@@ -236,12 +236,12 @@ impl World {
         self.deliver(0);
         // A replica that alone has dropped an expired key would differ, and be resynchronized.
         for store in self.nodes.iter().map(|it| it.engine.store()) {
-            for id in store.ids().filter(|_| self.is_merging) {
-                store.lock_merging(id).collect_due(1000, self.now_ms);
+            for id in store.ids().filter(|_| self.has_eventual_databases) {
+                store.lock_eventual(id).collect_due(1000, self.now_ms);
             }
         }
-        self.is_merging = !self.is_merging;
-        let merged = match self.is_merging {
+        self.has_eventual_databases = !self.has_eventual_databases;
+        let merged = match self.has_eventual_databases {
             true => std::iter::once(DatabaseId::DEFAULT).collect(),
             false => Databases::default(),
         };
@@ -263,7 +263,11 @@ impl World {
         self.clock_ms.store(self.now_ms, Relaxed);
         match step {
             Step::Command(node, command) => {
-                let node = if self.is_merging { *node } else { 0 };
+                let node = if self.has_eventual_databases {
+                    *node
+                } else {
+                    0
+                };
                 self.run(node, command);
             }
             Step::Deliver(node) => self.deliver(*node),
@@ -325,10 +329,10 @@ proptest! {
         let [leader, copy] = &world.nodes;
         prop_assert_eq!(leader.seen(world.now_ms), copy.seen(world.now_ms));
         for id in copy.engine.store().ids() {
-            let half = copy.engine.half_of(id, DatabaseId::DEFAULT);
-            let expected = if world.is_merging { Half::Merging } else { Half::Ordered };
-            prop_assert_eq!(half, (expected, false));
-            prop_assert!(copy.engine.copy_of(id).is_in_step());
+            let mode = copy.engine.mode_of(id, DatabaseId::DEFAULT);
+            let expected = if world.has_eventual_databases { ConsistencyMode::Eventual } else { ConsistencyMode::Linearizable };
+            prop_assert_eq!(mode, (expected, false));
+            prop_assert!(copy.engine.replica_of(id).is_in_sync());
         }
     }
 }
@@ -373,7 +377,7 @@ fn no_database_begins_to_merge_while_the_log_is_full() {
     let id = leader.store().partition_of(&key);
     let changed = leader.change_over(id, world.term, Databases::first(1));
     assert_eq!(changed, None);
-    assert!(!leader.is_merging(id) && leader.lacks_room_to_merge());
+    assert!(!leader.has_eventual_databases(id) && leader.lacks_room_to_merge());
 }
 
 /// Replicas that merge remove expired fields by their own clocks. Afterwards the leader may log a later deadline for a field,
@@ -412,7 +416,7 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
 
         let expected = if remains { with_field } else { lasting };
         for (number, node) in world.nodes[..2].iter_mut().enumerate() {
-            assert!(node.engine.copy_of(id).is_in_step());
+            assert!(node.engine.replica_of(id).is_in_sync());
             assert_eq!(node.seen(START_MS), expected, "node {number}");
             node.restart();
             assert_eq!(node.seen(START_MS), expected, "replay {number}");
@@ -436,7 +440,7 @@ fn a_copy_that_differs_is_not_in_step() {
     let copy = &world.nodes[1];
     let concerned = copy.engine.store().partition_of(&key_of(1));
     for id in copy.engine.store().ids() {
-        assert_eq!(copy.engine.copy_of(id).is_in_step(), id != concerned);
+        assert_eq!(copy.engine.replica_of(id).is_in_sync(), id != concerned);
     }
     assert_eq!(copy.seen(world.now_ms).len(), 1);
 }
@@ -449,7 +453,7 @@ fn a_copy_that_is_filled_forgets_what_was_not_chosen() {
     let leader = &world.nodes[0].engine;
     let (key, mut payload) = (key_of(1), Vec::new());
     let id = OperationId {
-        origin: Actor(2),
+        origin: Incarnation(2),
         number: 7,
     };
     let mut transaction = leader.begin(Scope::Key(&key), moment(START_MS), &mut payload);
@@ -469,8 +473,10 @@ fn a_copy_that_is_filled_forgets_what_was_not_chosen() {
     let partition = leader.store().partition_of(&key);
     let known = || leader.store().lock(partition).operation(id);
     assert!(matches!(known(), Known::Done(Some(_))));
-    let next = world.term.next(Actor(2));
-    leader.begin_filling(partition, next).expect("a later term");
+    let next = world.term.next(Incarnation(2));
+    leader
+        .begin_snapshot_transfer(partition, next)
+        .expect("a later term");
     assert_eq!(known(), Known::Unknown);
 }
 
@@ -482,15 +488,15 @@ fn a_copy_is_not_in_step_after_it_has_moved_here_again() {
     world.deliver(0);
     let copy = world.nodes[1].engine.clone();
     let partition = copy.store().partition_of(&key_of(1));
-    assert!(copy.copy_of(partition).is_in_step());
+    assert!(copy.replica_of(partition).is_in_sync());
     copy.join(partition, Epoch(9));
     world.run(0, &Command::Set(1, 6, None));
     world.deliver(0);
-    assert!(!copy.copy_of(partition).is_in_step());
-    copy.begin_filling(partition, world.term)
+    assert!(!copy.replica_of(partition).is_in_sync());
+    copy.begin_snapshot_transfer(partition, world.term)
         .expect("its own term");
     // In step, it would count while it is filled, and is not.
     let other = copy.store().ids().find(|id| *id != partition);
     let other = other.expect("several partitions");
-    assert!(copy.begin_filling(other, world.term).is_err());
+    assert!(copy.begin_snapshot_transfer(other, world.term).is_err());
 }

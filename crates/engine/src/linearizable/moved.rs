@@ -19,7 +19,7 @@ impl<'r> Moved<'r> {
         for (target, part) in parts.iter().enumerate().filter(|it| it.1.checked.has_moves) {
             let takes = |guard: &PartitionGuard<'_>| {
                 guard
-                    .copy()
+                    .replica()
                     .is_some_and(|it| it.would_take(part.change.from, part.change.end))
             };
             let mut effects = Effects::new(part.change.database, part.effects);

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_consensus::{Position, ReplicaState, Standing, Term, group};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, Standing, Term, group};
 use coterie_protocol::PartitionId;
 use coterie_store::PartitionGuard;
 
@@ -40,7 +40,7 @@ fn is_worth_keeping(standing: Standing) -> bool {
 impl OldCopies {
     pub fn new(partitions: u16) -> Self {
         OldCopies {
-            standings: vec![PartitionCopy::default().standing(); partitions.into()],
+            standings: vec![ReplicaState::default().standing(); partitions.into()],
             counts: BTreeMap::from([((Term::ZERO, None), partitions.into())]),
             is_partial: false,
             kept: BTreeMap::new(),
@@ -51,18 +51,23 @@ impl OldCopies {
     /// Sets the standing of a partition, and returns the one before.
     pub fn set(&mut self, id: PartitionId, now: Standing) -> Standing {
         let before = std::mem::replace(&mut self.standings[id.index()], now);
-        let [from, to] = [before, now].map(|it| (it.position.term, it.filling));
+        let [from, to] = [before, now].map(|it| (it.position.term, it.snapshot_transfer));
         if from != to {
             *self.counts.entry(to).or_default() += 1;
             *self.counts.entry(from).or_default() -= 1;
             self.counts.retain(|_, count| *count > 0);
-            let kinds = Vec::from_iter(self.counts.keys().map(|&(term, filling)| Standing {
-                position: Position::new(term, LogOffset::ZERO),
-                filling,
-                is_short: false,
-            }));
+            let kinds =
+                Vec::from_iter(
+                    self.counts
+                        .keys()
+                        .map(|&(term, snapshot_transfer)| Standing {
+                            position: Position::new(term, LogOffset::ZERO),
+                            snapshot_transfer,
+                            may_have_lost_log: false,
+                        }),
+                );
             let whole = group::standing(&kinds);
-            self.is_partial = whole.filling.is_some_and(Term::is_grouped);
+            self.is_partial = whole.snapshot_transfer.is_some_and(Term::is_grouped);
         }
         before
     }
@@ -72,23 +77,23 @@ impl OldCopies {
         let was_partial = self.is_partial;
         let before = self.set(id, now);
         match (was_partial, self.is_partial) {
-            (false, false) if now.filling.is_some() => self.keep(id, before, end),
+            (false, false) if now.snapshot_transfer.is_some() => self.keep(id, before, end),
             (false, false) => _ = self.kept.remove(&id),
             (false, true) => self.keep_group((id, before), end),
             (true, false) => {
-                (self.kept).retain(|id, _| self.standings[id.index()].filling.is_some());
+                (self.kept).retain(|id, _| self.standings[id.index()].snapshot_transfer.is_some());
             }
             (true, true) => {}
         }
         let whole = Standing {
-            filling: None,
+            snapshot_transfer: None,
             ..now
         };
         if !is_worth_keeping(whole) {
             // It was emptied or repaired.
             self.give_up(id);
         } else if let Some(old) = self.kept.get_mut(&id) {
-            old.standing.is_short |= now.is_short;
+            old.standing.may_have_lost_log |= now.may_have_lost_log;
         }
     }
 
@@ -126,7 +131,7 @@ impl OldCopies {
 impl Engine {
     /// Notes the state of a partition. Call it before the state is logged, unless this node has begun to lead.
     pub(crate) fn note_standing(&self, guard: &PartitionGuard<'_>) {
-        let standing = guard.copy().cloned().unwrap_or_default().standing();
+        let standing = guard.replica().cloned().unwrap_or_default().standing();
         let end = self.log.appended();
         self.old_copies.lock().note(guard.id(), standing, end);
     }
@@ -158,7 +163,7 @@ impl Engine {
     /// Returns whether keeping them would stop the node's other partitions or databases. A partial group has none of those.
     pub(crate) fn must_replace_old_copies(&self) -> bool {
         let is_partial = self.old_copies.lock().is_partial;
-        (!is_partial || self.store.is_merging()) && self.lacks_room_beside_old_copies()
+        (!is_partial || self.store.has_eventual_databases()) && self.lacks_room_beside_old_copies()
     }
 
     /// Returns whether a checkpoint would destroy an old copy that ends at `spared` or later. `walked` has the end of the log

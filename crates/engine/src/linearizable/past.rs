@@ -1,21 +1,21 @@
 //! Changes before a term, which come with its start. A replica that lacks them takes them in, in one record with what is known of
 //! its copy from then on: after a crash, it has both or neither.
 
+use coterie_consensus::{Joined, Outdated, Position, Start};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Joined, Outdated, Position, Start};
 use coterie_protocol::PartitionId;
 use coterie_store::effect::{MalformedEffect, Timing};
 use coterie_store::{PREFETCH_KEYS, PastChange};
 
 use crate::Engine;
 use crate::records::JOINED;
-use crate::records::payloads::{StartBody, encode_changes, encode_copy};
+use crate::records::payloads::{StartBody, encode_changes, encode_replica};
 
 /// Why a copy did not join a term.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotJoined {
     /// A later term was promised.
-    #[error("already voted in a later term: {}", .0.promised)]
+    #[error("already voted in a later term: {}", .0.voted_term)]
     Outdated(Outdated),
     /// The changes before it can't be read.
     #[error(transparent)]
@@ -42,14 +42,14 @@ impl Engine {
         self.leave_group(partition, start.term);
         let mut guard = self.store.lock(partition);
         self.tell_time(&mut guard);
-        let own = guard.copy().map(|it| it.position()).unwrap_or_default();
+        let own = guard.replica().map(|it| it.position()).unwrap_or_default();
         let pinned: Option<Vec<_>> = start
             .changes_after(own)
             .map(|it| self.pin_for(&guard, it.database, &it.effects))
             .collect();
         // This thread must not wait for the disk. The replica then stays behind, for a partial resynchronization.
         let history = pinned.as_ref().map_or_else(Vec::new, |_| start.history());
-        let joined = guard.change_copy(|copy| {
+        let joined = guard.change_replica(|copy| {
             copy.follow(Start {
                 position: Position::new(start.term, end),
                 history: &history,
@@ -58,15 +58,15 @@ impl Engine {
         let joined = joined.map_err(NotJoined::Outdated)?;
         let lacking = match joined {
             Joined::Known => return Ok(joined),
-            Joined::Apart => &[],
-            Joined::InStep(index) => start.past.get(index - 1..).unwrap_or_default(),
+            Joined::OutOfSync => &[],
+            Joined::InSync(index) => start.past.get(index - 1..).unwrap_or_default(),
         };
         if lacking.is_empty() {
-            self.log_copy(&mut guard);
+            self.log_replica(&mut guard);
             return Ok(joined);
         }
         let mut taken = lacking.to_vec();
-        coterie_base::test_hooks::plant!(StartWithoutChanges, taken.clear());
+        coterie_base::test_hooks::inject_bug!(StartWithoutChanges, taken.clear());
         for change in &mut taken {
             let leader = change.version;
             change.version =
@@ -79,11 +79,11 @@ impl Engine {
             }
         }
         let mut payload = Vec::new();
-        if let Some(copy) = guard.copy() {
-            encode_copy(copy, &mut payload);
+        if let Some(copy) = guard.replica() {
+            encode_replica(copy, &mut payload);
         }
         encode_changes(&taken, &mut payload);
-        self.log_ordered(&mut guard, JOINED, &payload);
+        self.log_linearizable(&mut guard, JOINED, &payload);
         for change in lacking {
             self.waited_keys.changed(change.database, &change.effects);
         }

@@ -2,19 +2,23 @@
 //!
 //! The payload of a [`PRIOR_VOTES`] record is their term `u64`, and each vote in the form of a replica's state.
 
-use coterie_order::group::PriorVotes;
-use coterie_order::{PartitionCopy, Standing, State, Term};
+use coterie_consensus::group::PriorVotes;
+use coterie_consensus::{ReplicaState, Standing, State, Term};
 use coterie_protocol::PartitionId;
 
 use crate::Engine;
-use crate::records::payloads::{COPY_BYTES, decode_copy, encode_copy};
+use crate::records::payloads::{REPLICA_BYTES, decode_replica, encode_replica};
 use crate::records::{PRIOR_VOTES, node_header};
 
 impl Engine {
     /// Notes how the partitions stand before the leader of a grouped term changes any, by its start or by a resynchronization.
     /// That needs the votes of all, without which they may go on acknowledging changes of an earlier leader.
     pub(crate) fn note_prior_votes(&self, term: Term) {
-        if self.store.ids().all(|id| self.store.promised(id).0 >= term) {
+        if self
+            .store
+            .ids()
+            .all(|id| self.store.voted_term(id).0 >= term)
+        {
             let standings = self.standings();
             let mut prior = self.prior_votes.lock();
             if prior.note(term, &standings) {
@@ -45,7 +49,10 @@ impl Engine {
         // Later ones have a later record. Without room, a restart only makes this replica's vote more cautious.
         if *prior == noted
             && !valid.is_empty()
-            && self.log.room((1 + noted.votes.len()) * COPY_BYTES).is_ok()
+            && self
+                .log
+                .room((1 + noted.votes.len()) * REPLICA_BYTES)
+                .is_ok()
         {
             self.log_prior_votes(&noted);
         }
@@ -68,9 +75,12 @@ impl Engine {
     fn log_prior_votes(&self, prior: &PriorVotes) {
         let mut payload = prior.term.to_bits().to_le_bytes().to_vec();
         for vote in &prior.votes {
-            let state = vote.filling.map_or(State::Apart, State::Filling);
-            let copy = PartitionCopy::restored(prior.term, vote.position, state, vote.is_short);
-            encode_copy(&copy, &mut payload);
+            let state = vote
+                .snapshot_transfer
+                .map_or(State::OutOfSync, State::SnapshotTransfer);
+            let copy =
+                ReplicaState::restored(prior.term, vote.position, state, vote.may_have_lost_log);
+            encode_replica(&copy, &mut payload);
         }
         self.log.append(node_header(PRIOR_VOTES), &payload);
     }
@@ -79,8 +89,8 @@ impl Engine {
 fn decode(payload: &[u8]) -> Option<PriorVotes> {
     let (term, votes) = payload.split_first_chunk()?;
     let votes = votes
-        .chunks(COPY_BYTES)
-        .map(|it| Some(decode_copy(it)?.standing()));
+        .chunks(REPLICA_BYTES)
+        .map(|it| Some(decode_replica(it)?.standing()));
     Some(PriorVotes {
         term: Term::from_bits(u64::from_le_bytes(*term)),
         votes: votes.collect::<Option<_>>()?,

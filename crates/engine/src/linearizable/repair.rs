@@ -3,11 +3,11 @@
 //! Replicas with the same position have the same keys. So the key's value at any position of this replica's history, and the
 //! changes in the own WAL since then, give its present value. Like spilling, the repair is no change, and is not logged.
 
-use coterie_order::{Position, Term};
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp};
+use coterie_consensus::{Position, Term};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Stamp};
 use coterie_store::effect::{Stamped, Timing};
 use coterie_store::value::module::Derived;
-use coterie_store::{AccessClock, Half, Partition, PartitionGuard};
+use coterie_store::{AccessClock, ConsistencyMode, Partition, PartitionGuard};
 
 use crate::Engine;
 use crate::checkpoint::restore_plain;
@@ -17,9 +17,9 @@ use crate::records::payloads::LoggedChange;
 
 /// Returns the position of a replica if that determines the keys of a database.
 fn shared_position(guard: &PartitionGuard<'_>, database: DatabaseId) -> Option<Position> {
-    let copy = guard.copy().filter(|it| it.standing().is_complete())?;
-    let is_ordered = guard.half_of(database) == Half::Ordered;
-    (is_ordered && copy.position().term > Term::ZERO).then(|| copy.position())
+    let copy = guard.replica().filter(|it| it.standing().is_complete())?;
+    let is_linearizable_replica = guard.mode_of(database) == ConsistencyMode::Linearizable;
+    (is_linearizable_replica && copy.position().term > Term::ZERO).then(|| copy.position())
 }
 
 /// A key that is being rebuilt. Its methods block, and return `None` if the attempt has failed.
@@ -115,11 +115,11 @@ impl Repair {
     }
 
     fn apply(&mut self, change: &LoggedChange<'_>) -> Option<()> {
-        coterie_base::test_hooks::plant!(RepairsWithoutReplay, return Some(()));
+        coterie_base::test_hooks::inject_bug!(RepairsWithoutReplay, return Some(()));
         let (access, version) = (AccessClock::new(0, None), change.version);
         self.scratch
             .begin_change(version, version, Timing::of(change.effects));
-        let first = Stamp::new(version, Actor::default());
+        let first = Stamp::new(version, Incarnation::default());
         for effect in Stamped::new(change.database, first, change.effects) {
             let (database, effect, Stamp { version, .. }) = effect.ok()?;
             if effect.needs_missing_key(database, |within, key| {

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use coterie_consensus::{Position, ReplicaState, State, Term};
 use coterie_disk::wal::RecordHeader;
-use coterie_order::{PartitionCopy, Position, State, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::Partition;
 use coterie_store::effect::{Effect, MalformedEffect, Timing};
@@ -18,7 +18,7 @@ use crate::linearizable::deferred::Deferred;
 use crate::linearizable::snapshot_transfer::SLICE_BYTES;
 use crate::records::payloads::LoggedChange;
 use crate::records::{REPLAYED, REWOUND};
-use crate::{Engine, Piece};
+use crate::{Engine, SnapshotChunk};
 
 /// How a replica differs from an earlier point of its history.
 pub struct Divergence {
@@ -34,15 +34,17 @@ pub struct Divergence {
 
 /// Returns from where the leader of a term can resynchronize a replica. The vote keeps that from changing.
 fn resumable(partition: &Partition, term: Term) -> Option<Progress> {
-    let copy = partition.copy().filter(|copy| copy.promised() == term)?;
+    let copy = partition
+        .replica()
+        .filter(|copy| copy.voted_term() == term)?;
     let is_shared = copy.position().term > Term::ZERO && copy.standing().is_complete();
     match copy.state() {
-        State::Apart if is_shared => Some(Progress::at(copy.position(), partition.time())),
-        State::Filling(_) => partition.progress().map(|progress| Progress {
+        State::OutOfSync if is_shared => Some(Progress::at(copy.position(), partition.time())),
+        State::SnapshotTransfer(_) => partition.progress().map(|progress| Progress {
             time_ms: progress.time_ms.max(partition.time()),
             ..progress.clone()
         }),
-        State::Apart | State::InStep => None,
+        State::OutOfSync | State::InSync => None,
     }
 }
 
@@ -82,7 +84,7 @@ impl Engine {
         };
         let end = self.log.appended();
         let mut collect = |partition, change: LoggedChange<'_>| {
-            coterie_base::test_hooks::plant!(KeepsDivergedKeys, return);
+            coterie_base::test_hooks::inject_bug!(KeepsDivergedKeys, return);
             // Setting the time back has removed keys without naming them.
             let is_set_back = Timing::of(change.effects).set_back_from_ms.is_some();
             if let Some(divergence) = ahead.get_mut(&partition)
@@ -117,11 +119,11 @@ impl Engine {
         if is_reached && replica.base == replica.position {
             return true;
         }
-        let before = guard.copy().map(PartitionCopy::position);
+        let before = guard.replica().map(ReplicaState::position);
         if before.is_some() && (is_reached || replica.time_ms <= self.held(limit_ms)) {
             self.pass_time(&mut guard, replica.time_ms);
         }
-        guard.copy().map(PartitionCopy::position) != before
+        guard.replica().map(ReplicaState::position) != before
     }
 
     /// Begins to resynchronize a replica for the leader of a term, if it is still at the position `from`: takes it back to the
@@ -148,7 +150,7 @@ impl Engine {
         term: Term,
         change: &LoggedChange<'_>,
     ) -> Result<bool, MalformedEffect> {
-        coterie_base::test_hooks::plant!(
+        coterie_base::test_hooks::inject_bug!(
             ReplaysOnlyCurrentTerm,
             if change.position.term < term {
                 return self.apply_history(
@@ -172,7 +174,10 @@ impl Engine {
         let (database, effects) = (change.database, change.effects);
         let checked = self.check_effects(partition, database, effects)?;
         let mut guard = self.store.lock(partition);
-        if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
+        if !guard
+            .replica()
+            .is_some_and(|copy| copy.is_receiving_snapshot_in(term))
+        {
             return Ok(false);
         }
         let pinned = self.pin_for(&guard, database, effects);
@@ -211,16 +216,16 @@ impl Engine {
 
     /// Takes some of the keys, and returns a piece that replaces them and covers no range. `None` if this node no longer leads
     /// in the term. Blocks.
-    pub fn piece_of_keys(
+    pub fn chunk_of_keys(
         &self,
         partition: PartitionId,
         term: Term,
         keys: &mut DivergedKeys,
-    ) -> Option<(Piece, Deferred)> {
+    ) -> Option<(SnapshotChunk, Deferred)> {
         let guard = self.store.lock(partition);
         let copy = guard
-            .copy()
-            .filter(|copy| copy.leads() && copy.promised() == term)?;
+            .replica()
+            .filter(|copy| copy.leads() && copy.voted_term() == term)?;
         let database = keys.first_database().unwrap_or(DatabaseId::DEFAULT);
         let mut block = Vec::new();
         begin_plain(database, &mut block);
@@ -236,7 +241,7 @@ impl Engine {
                 deferred.add_or_put(&guard, entry, &mut block);
             }
         }
-        let mut piece = Piece {
+        let mut chunk = SnapshotChunk {
             database,
             from: 0,
             to: Some(0),
@@ -246,7 +251,7 @@ impl Engine {
             version: guard.version(),
             operations: keys.is_empty().then(|| self.last_effects(&guard)),
         };
-        deferred.unlock(self, guard, &mut piece.block);
-        Some((piece, deferred))
+        deferred.unlock(self, guard, &mut chunk.block);
+        Some((chunk, deferred))
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use coterie_consensus::{Outdated, Position, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Outdated, Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::effect::Effect;
 use coterie_store::value::module::Derived;
@@ -19,10 +19,10 @@ use crate::{Engine, TakesLong};
 /// Size of the part of a copy that is sent at a time, in bytes.
 pub(crate) const SLICE_BYTES: usize = 64 * 1024;
 /// Size of a value or a piece from which it takes long to encode or restore, in bytes.
-pub const LONG_PIECE_BYTES: usize = 1 << 20;
+pub const LONG_CHUNK_BYTES: usize = 1 << 20;
 
 /// Part of a copy, as its leader sends it.
-pub struct Piece {
+pub struct SnapshotChunk {
     /// Database of the keys.
     pub database: DatabaseId,
     /// The first position that it covers.
@@ -44,77 +44,77 @@ pub struct Piece {
 impl Engine {
     /// Returns the next part of a partition that this node leads in a term, to fill another copy. `None` if it leads it no
     /// more, or a value on disk is unreadable. While a large value is encoded, requests go on beside it.
-    pub fn next_piece(
+    pub fn next_chunk(
         &self,
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
-    ) -> Option<Piece> {
-        let (mut piece, mut deferred) = self.next_unread_piece(partition, term, from)?;
+    ) -> Option<SnapshotChunk> {
+        let (mut chunk, mut deferred) = self.next_unread_chunk(partition, term, from)?;
         while !deferred.is_empty() {
             deferred
-                .encode_next(self, OnDamage::Fail, &mut piece.block)
+                .encode_next(self, OnDamage::Fail, &mut chunk.block)
                 .ok()?;
         }
-        Some(piece)
+        Some(chunk)
     }
 
     /// The same, but leaves the deferred keys to the caller.
-    fn next_unread_piece(
+    fn next_unread_chunk(
         &self,
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
-    ) -> Option<(Piece, Deferred)> {
+    ) -> Option<(SnapshotChunk, Deferred)> {
         let mut guard = self.store.lock(partition);
-        let (mut piece, mut deferred) = self.begin_piece(&guard, term, from)?;
+        let (mut chunk, mut deferred) = self.begin_chunk(&guard, term, from)?;
         if deferred.has_locked() {
-            deferred.add_locked(self, &mut guard, &mut piece.block);
+            deferred.add_locked(self, &mut guard, &mut chunk.block);
         }
-        Some((piece, deferred))
+        Some((chunk, deferred))
     }
 
     /// The same as work for another thread, which counts as a long command from now on.
-    pub fn next_long_piece(
+    pub fn next_long_chunk(
         self: &Arc<Self>,
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
-    ) -> impl FnOnce() -> Option<(Piece, Deferred)> + use<> {
+    ) -> impl FnOnce() -> Option<(SnapshotChunk, Deferred)> + use<> {
         let running = self.long_commands.begin(Needs::Some(vec![partition]));
         let engine = self.clone();
         move || {
             running.enter();
-            engine.next_unread_piece(partition, term, from)
+            engine.next_unread_chunk(partition, term, from)
         }
     }
 
     /// The same, unless that would hold up the thread.
-    pub fn next_short_piece(
+    pub fn next_short_chunk(
         &self,
         partition: PartitionId,
         term: Term,
         from: (DatabaseId, u64),
-    ) -> Result<Option<(Piece, Deferred)>, TakesLong> {
+    ) -> Result<Option<(SnapshotChunk, Deferred)>, TakesLong> {
         if self.long_commands.holds(partition) {
             return Err(TakesLong);
         }
-        match self.begin_piece(&self.store.lock(partition), term, from) {
+        match self.begin_chunk(&self.store.lock(partition), term, from) {
             Some((_, deferred)) if deferred.has_locked() => Err(TakesLong),
             begun => Ok(begun),
         }
     }
 
     /// Returns the next piece without its deferred values.
-    fn begin_piece(
+    fn begin_chunk(
         &self,
         guard: &PartitionGuard<'_>,
         term: Term,
         (database, from): (DatabaseId, u64),
-    ) -> Option<(Piece, Deferred)> {
+    ) -> Option<(SnapshotChunk, Deferred)> {
         let copy = guard
-            .copy()
-            .filter(|copy| copy.leads() && copy.promised() == term)?;
+            .replica()
+            .filter(|copy| copy.leads() && copy.voted_term() == term)?;
         let mut block = Vec::new();
         begin_plain(database, &mut block);
         let mut deferred = Deferred::new(self, database, Derived::Included);
@@ -124,7 +124,7 @@ impl Engine {
         });
         let is_last = to.is_none() && u32::from(database.0) + 1 >= self.store.databases();
         let operations = is_last.then(|| self.last_effects(guard));
-        let piece = Piece {
+        let chunk = SnapshotChunk {
             version: guard.version(),
             operations,
             database,
@@ -134,7 +134,7 @@ impl Engine {
             at: self.log.appended(),
             position: copy.position(),
         };
-        Some((piece, deferred))
+        Some((chunk, deferred))
     }
 
     /// Returns the effects that end a resynchronization, at the partition's version.
@@ -150,7 +150,11 @@ impl Engine {
     ///
     /// # Errors
     /// Another term was promised.
-    pub fn begin_filling(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
+    pub fn begin_snapshot_transfer(
+        &self,
+        partition: PartitionId,
+        term: Term,
+    ) -> Result<(), Outdated> {
         self.begin_resync(partition, term)?;
         self.store.departed().note_discarded(partition);
         Ok(())
@@ -171,19 +175,19 @@ impl Engine {
 
     /// Begins a full or partial resynchronization.
     pub(crate) fn begin_resync(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
-        if term.is_grouped() && self.copy_of(partition).fill(term).is_ok() {
+        if term.is_grouped() && self.replica_of(partition).fill(term).is_ok() {
             self.note_prior_votes(term);
             self.mark_behind(term);
         }
         let mut guard = self.store.lock(partition);
-        guard.change_copy(|copy| copy.fill(term))?;
-        self.log_copy(&mut guard);
+        guard.change_replica(|copy| copy.fill(term))?;
+        self.log_replica(&mut guard);
         Ok(())
     }
 
     /// Puts part of the copy of a term's leader in the place of what is here. Returns `None` if that one does not fill the
     /// copy any more.
-    pub fn take_piece(
+    pub fn take_chunk(
         &self,
         partition: PartitionId,
         term: Term,
@@ -195,19 +199,25 @@ impl Engine {
         payload.extend_from_slice(&to.to_le_bytes());
         payload.extend_from_slice(block);
         let mut guard = self.store.lock(partition);
-        if !guard.copy().is_some_and(|copy| copy.is_filled_in(term)) {
+        if !guard
+            .replica()
+            .is_some_and(|copy| copy.is_receiving_snapshot_in(term))
+        {
             return Ok(None);
         }
         let has_part = has_part(block);
         // A piece without a range may continue a list that has been spilled meanwhile.
-        let is_long = block.len() > LONG_PIECE_BYTES
+        let is_long = block.len() > LONG_CHUNK_BYTES
             || has_part
             || from == to && (guard.may_have_stubs() || continues_module(block));
         let held = is_long.then(|| self.hold_for_long(&guard));
         let access = self.access_at(guard.time());
-        coterie_base::test_hooks::plant!(FilledWithoutPieces, return Ok(Some(self.log.appended())));
+        coterie_base::test_hooks::inject_bug!(
+            SnapshotWithoutChunks,
+            return Ok(Some(self.log.appended()))
+        );
         replace_part(&mut guard, &payload, &access)?;
-        let own = self.log_ordered(&mut guard, FILLED, &payload);
+        let own = self.log_linearizable(&mut guard, FILLED, &payload);
         drop(held);
         // The next parts wait until the value that they replace is freed, since there may be no room for both.
         let replaced = has_part.then(|| guard.take_garbage());
@@ -217,13 +227,17 @@ impl Engine {
     }
 
     /// Ends the filling of a copy, which has everything up to this position. Returns whether it is in step now.
-    pub fn end_filling(&self, partition: PartitionId, position: Position) -> bool {
-        if position.term.is_grouped() && self.copy_of(partition).is_filled_in(position.term) {
+    pub fn end_snapshot_transfer(&self, partition: PartitionId, position: Position) -> bool {
+        if position.term.is_grouped()
+            && self
+                .replica_of(partition)
+                .is_receiving_snapshot_in(position.term)
+        {
             self.mark_behind(position.term);
         }
         let mut guard = self.store.lock(partition);
-        let is_filled = guard.change_copy(|copy| copy.filled(position));
-        self.log_copy(&mut guard);
+        let is_filled = guard.change_replica(|copy| copy.filled(position));
+        self.log_replica(&mut guard);
         if guard.cold_totals().damaged > 0 {
             self.tiering().ask_for_repair();
         }

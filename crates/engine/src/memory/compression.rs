@@ -136,8 +136,8 @@ impl Compressor {
 
     fn advance(&mut self, next: Option<u64>, mut partition: PartitionGuard<'_>) {
         self.position = next.unwrap_or(0);
-        let has_later = partition.halves().any(|half| {
-            partition.show(half);
+        let has_later = partition.consistency_modes().any(|mode| {
+            partition.show(mode);
             partition.databases().any(|it| it.0 > self.database)
         });
         match next {
@@ -150,7 +150,7 @@ impl Compressor {
 
 fn lock(store: &Store, id: PartitionId, database: DatabaseId) -> Option<PartitionGuard<'_>> {
     let mut partition = store.lock_briefly(id)?;
-    partition.show(partition.half_of(database));
+    partition.show(partition.mode_of(database));
     Some(partition)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coterie_protocol::{PartitionId, Version};
-use coterie_store::{Half, PartitionGuard};
+use coterie_store::{ConsistencyMode, PartitionGuard};
 
 use crate::Engine;
 
@@ -48,8 +48,8 @@ impl ExpiryCycle {
                 let mut is_over = true;
                 // Until its resynchronization ends, a replica may lack later deadlines and a seal.
                 let is_filling = partition
-                    .copy()
-                    .is_some_and(|it| it.standing().filling.is_some());
+                    .replica()
+                    .is_some_and(|it| it.standing().snapshot_transfer.is_some());
                 if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
                     let now_ms = match is_logged && !partition.is_led() {
                         true => self.earlier_time(&partition),
@@ -59,11 +59,11 @@ impl ExpiryCycle {
                     engine.tell_departed_in(&mut partition);
                     engine.flush_expiries(&mut partition);
                     // The rest waits for the time of the leader.
-                    is_over = partition.due_at() >= now_ms && partition.is_ordered();
+                    is_over = partition.due_at() >= now_ms && partition.is_linearizable_replica();
                 }
                 let mut garbage = partition.take_garbage();
                 if !partition.merged().is_empty() {
-                    partition.show(Half::Merging);
+                    partition.show(ConsistencyMode::Eventual);
                     spent += partition.collect_due(SLICE, now_ms).max(1);
                     engine.tell_departed_in(&mut partition);
                     if partition.has_unlogged() {

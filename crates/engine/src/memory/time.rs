@@ -153,7 +153,9 @@ impl Engine {
     /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. The copy is
     /// not the same as those that keep them.
     pub(crate) fn tell_time(&self, guard: &mut PartitionGuard<'_>) {
-        if guard.is_ordered() && guard.is_led() && (guard.is_time_untold() || guard.has_unlogged())
+        if guard.is_linearizable_replica()
+            && guard.is_led()
+            && (guard.is_time_untold() || guard.has_unlogged())
         {
             self.pass_time(guard, guard.time());
         }
@@ -162,13 +164,13 @@ impl Engine {
     /// Logs that time has passed in a partition that this node leads, so that all replicas and replays know which keys are
     /// gone. Returns the time up to which keys may be removed here.
     pub(crate) fn pass_time(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> u64 {
-        coterie_base::test_hooks::plant!(
+        coterie_base::test_hooks::inject_bug!(
             FollowerExpires,
             if !guard.is_led() {
                 return now_ms;
             }
         );
-        if !self.try_to_log_time(guard, now_ms) && !guard.is_ordered() {
+        if !self.try_to_log_time(guard, now_ms) && !guard.is_linearizable_replica() {
             // On a full disk, a single server still frees memory.
             return guard.time().max(now_ms);
         }
@@ -217,7 +219,7 @@ impl Engine {
             kind: EFFECTS,
         };
         let end = self.log.append(header, &payload);
-        if guard.is_ordered() {
+        if guard.is_linearizable_replica() {
             self.wrote(guard, header, end, Some(&payload));
         }
     }

@@ -1,10 +1,10 @@
 //! Notices, together with the change that has to be committed before they are sent.
 
 use coterie_base::events::Subkeys;
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::{Discards, ExpiryDetail, Half, PartitionGuard};
+use coterie_store::{ConsistencyMode, Discards, ExpiryDetail, PartitionGuard};
 
 use crate::notices::watch::Notice;
 
@@ -46,7 +46,7 @@ pub enum Role {
     Leader(Term, LogOffset),
     Follower,
     /// It is a replica of an eventually consistent database.
-    Merging,
+    Eventual,
 }
 
 impl Basis {
@@ -57,15 +57,15 @@ impl Basis {
         is_logged: bool,
     ) -> Option<Basis> {
         let first = guards.first()?;
-        let role = match first.copy() {
-            _ if first.half() == Half::Merging => Role::Merging,
+        let role = match first.replica() {
+            _ if first.mode() == ConsistencyMode::Eventual => Role::Eventual,
             None => Role::Alone,
             Some(copy) if copy.leads() => {
                 let led = guards
                     .iter()
-                    .filter_map(|it| it.copy())
+                    .filter_map(|it| it.replica())
                     .filter(|it| it.leads());
-                Role::Leader(copy.promised(), led.map(|it| it.position().end).max()?)
+                Role::Leader(copy.voted_term(), led.map(|it| it.position().end).max()?)
             }
             Some(_) => Role::Follower,
         };

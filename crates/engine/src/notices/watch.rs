@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use coterie_base::events::{EventClasses, Subkeys};
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::effect::{Effect, Effects};
-use coterie_store::{Departure, Expiry, ExpiryDetail, Half, PartitionGuard};
+use coterie_store::{ConsistencyMode, Departure, Expiry, ExpiryDetail, PartitionGuard};
 
 use crate::{Basis, Engine, Report, Role};
 
@@ -150,9 +150,9 @@ impl Engine {
     /// Delivers notices of keys that were found expired outside transactions.
     pub fn tell_departed(&self) {
         let departed = self.store.departed();
-        for (partition, half, discards, expiries) in departed.take_expiries() {
-            let role = match self.store.promised(partition) {
-                _ if half == Half::Merging => Role::Merging,
+        for (partition, mode, discards, expiries) in departed.take_expiries() {
+            let role = match self.store.voted_term(partition) {
+                _ if mode == ConsistencyMode::Eventual => Role::Eventual,
                 // These expiries may not be part of the history that this node leads now.
                 _ if departed.has_discarded_since(partition, discards) => Role::Follower,
                 (term, true) => Role::Leader(term, self.log.appended()),

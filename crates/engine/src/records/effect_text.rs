@@ -21,7 +21,7 @@ pub fn print_effects(
                 if database != first_database {
                     write!(output, " [in database {}]", database.0)?;
                 }
-                if stamp.actor != first.actor {
+                if stamp.incarnation != first.incarnation {
                     write!(output, " [{stamp}]")?;
                 }
                 print_effect(&effect, limit, output)?;

@@ -1,8 +1,8 @@
 //! Takes the records of the log apart for `coterie-ctl wal dump`.
 
+use coterie_consensus::{Position, State};
 use coterie_disk::wal::Record;
-use coterie_order::{Position, State};
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 
 use crate::StartBody;
 use crate::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of, sections};
@@ -12,8 +12,8 @@ use crate::records::{BATCH, PRIOR_VOTES, Payload, SECTIONS, Shipped, effects_of,
 pub struct Contents<'a> {
     /// What the record says besides its effects; may be empty.
     pub summary: String,
-    /// The actor of its first effect.
-    pub actor: Actor,
+    /// The incarnation of its first effect.
+    pub incarnation: Incarnation,
     /// Its encoded effects.
     pub effects: &'a [u8],
     /// Its sections, each as a record with the offset of the whole.
@@ -56,14 +56,14 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
         }
         Payload::Copy(copy) | Payload::Joined(copy, _) => {
             let state = match copy.state() {
-                State::Apart => "out-of-sync",
-                State::InStep => "in-sync",
-                State::Filling(_) => "resynchronizing",
+                State::OutOfSync => "out-of-sync",
+                State::InSync => "in-sync",
+                State::SnapshotTransfer(_) => "resynchronizing",
             };
-            let (vote, position) = (copy.promised(), text_of(copy.position()));
+            let (vote, position) = (copy.voted_term(), text_of(copy.position()));
             it.summary = format!("replica {state} vote={vote} position={position}");
         }
-        _ => (it.actor, it.effects) = effects_of(record.kind, record.payload)?,
+        _ => (it.incarnation, it.effects) = effects_of(record.kind, record.payload)?,
     }
     Some(it)
 }

@@ -10,23 +10,23 @@ pub(crate) mod modes;
 pub mod payloads;
 pub mod sections;
 
+use coterie_consensus::{Position, ReplicaState};
 use coterie_disk::wal::{LogOffset, RecordHeader};
-use coterie_order::{PartitionCopy, Position};
-use coterie_protocol::{Actor, DatabaseId, Epoch, Version};
-use coterie_store::effect::{MalformedEffect, split_actor};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, Version};
+use coterie_store::effect::{MalformedEffect, split_incarnation};
 
 use crate::MANY;
 use modes::Modes;
-use payloads::{COPY_BYTES, LoggedChange, StartBody, decode_copy, numbers};
+use payloads::{LoggedChange, REPLICA_BYTES, StartBody, decode_replica, numbers};
 
 /// Kind of a record with a change of a single node or a leader: a sequence of effects.
 pub const EFFECTS: u8 = 1;
 /// Kind of the first record of a log: the number of partitions and [`FORMAT`](crate::FORMAT), as `u16`s. Later ones add
 /// the state of the retained history.
 pub const LAYOUT: u8 = 2;
-/// Kind of a record that this node made as coordinator: its actor as a varint, then stamped effects.
+/// Kind of a record that this node made as coordinator: its incarnation as a varint, then stamped effects.
 pub const COORDINATED: u8 = 3;
-/// Kind of a record that another node coordinated: its actor as a varint, the end of the record in its log `u64`, then
+/// Kind of a record that another node coordinated: its incarnation as a varint, the end of the record in its log `u64`, then
 /// stamped effects.
 pub const RECEIVED: u8 = 4;
 /// Kind of a record that empties a partition, or what replicas merge of it. It is empty if the partition has moved
@@ -74,17 +74,17 @@ pub(crate) fn node_header(kind: u8) -> RecordHeader {
 /// The decoded payload of a record or a section.
 pub(crate) enum Payload<'a> {
     Effects(&'a [u8]),
-    Coordinated(Actor, &'a [u8]),
+    Coordinated(Incarnation, &'a [u8]),
     Received(Shipped<'a>),
     /// With the leader's version, if that has another time than the record's.
     Followed(Shipped<'a>, Option<Version>),
     MovedAway,
     MovingHere(Epoch),
     Start(StartBody),
-    Copy(PartitionCopy),
+    Copy(ReplicaState),
     Alone,
     /// With the encoded changes.
-    Joined(PartitionCopy, &'a [u8]),
+    Joined(ReplicaState, &'a [u8]),
     Filled(&'a [u8]),
     Modes(Modes),
     ChangedOver(Modes),
@@ -95,7 +95,7 @@ pub(crate) enum Payload<'a> {
 /// Effects that another node has logged first.
 #[derive(Clone, Copy)]
 pub(crate) struct Shipped<'a> {
-    pub origin: Actor,
+    pub origin: Incarnation,
     /// Where their record ends in the origin's log.
     pub end: LogOffset,
     pub effects: &'a [u8],
@@ -108,15 +108,16 @@ impl<'a> Payload<'a> {
     pub fn decode(kind: u8, database: DatabaseId, bytes: &'a [u8]) -> Result<Self, Problem> {
         let decoded = match kind {
             EFFECTS => Some(Self::Effects(bytes)),
-            COORDINATED => split_actor(bytes).map(|(actor, rest)| Self::Coordinated(actor, rest)),
+            COORDINATED => split_incarnation(bytes)
+                .map(|(incarnation, rest)| Self::Coordinated(incarnation, rest)),
             RECEIVED => Shipped::decode(bytes).map(Self::Received),
             FOLLOWED => decode_followed(bytes),
             FORGET if bytes.is_empty() => Some(Self::MovedAway),
             FORGET => numbers(bytes).map(|[since]| Self::MovingHere(Epoch(since))),
             START => StartBody::decode(bytes).map(Self::Start),
             COPY if bytes.is_empty() => Some(Self::Alone),
-            COPY => decode_copy(bytes).map(Self::Copy),
-            JOINED => decode_copy(bytes).map(|copy| Self::Joined(copy, &bytes[COPY_BYTES..])),
+            COPY => decode_replica(bytes).map(Self::Copy),
+            JOINED => decode_replica(bytes).map(|copy| Self::Joined(copy, &bytes[REPLICA_BYTES..])),
             FILLED => Some(Self::Filled(bytes)),
             MODES => Modes::decode(bytes).map(Self::Modes),
             CHANGED_OVER => Modes::decode(bytes).map(Self::ChangedOver),
@@ -133,7 +134,7 @@ impl<'a> Payload<'a> {
 
 impl<'a> Shipped<'a> {
     fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (origin, rest) = split_actor(bytes)?;
+        let (origin, rest) = split_incarnation(bytes)?;
         let (end, effects) = rest.split_first_chunk()?;
         let end = LogOffset::from_u64(u64::from_le_bytes(*end));
         Some(Shipped {
@@ -162,15 +163,15 @@ fn decode_replayed(database: DatabaseId, bytes: &[u8]) -> Option<LoggedChange<'_
     })
 }
 
-/// Returns the actor that made a record's effects, and the effects; `None` for a record without effects.
+/// Returns the incarnation that made a record's effects, and the effects; `None` for a record without effects.
 #[inline]
-pub fn effects_of(kind: u8, payload: &[u8]) -> Option<(Actor, &[u8])> {
+pub fn effects_of(kind: u8, payload: &[u8]) -> Option<(Incarnation, &[u8])> {
     // Every write comes here, and most are of this kind.
     if kind == EFFECTS {
-        return Some((Actor::default(), payload));
+        return Some((Incarnation::default(), payload));
     }
     match Payload::decode(kind, DatabaseId::DEFAULT, payload).ok()? {
-        Payload::Coordinated(actor, effects) => Some((actor, effects)),
+        Payload::Coordinated(incarnation, effects) => Some((incarnation, effects)),
         Payload::Received(shipped) => Some((shipped.origin, shipped.effects)),
         _ => None,
     }

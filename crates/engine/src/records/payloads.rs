@@ -1,7 +1,7 @@
 //! Encodes and decodes the payloads that start a term or describe a copy.
 
+use coterie_consensus::{Position, ReplicaState, State, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, State, Term};
 use coterie_protocol::{DatabaseId, Version};
 use coterie_store::PastChange;
 
@@ -57,48 +57,48 @@ pub(crate) fn numbers<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
 }
 
 /// Appends what is known of a copy.
-pub(crate) fn encode_copy(copy: &PartitionCopy, out: &mut Vec<u8>) {
+pub(crate) fn encode_replica(copy: &ReplicaState, out: &mut Vec<u8>) {
     let position = copy.position();
     for number in [
-        copy.promised().to_bits(),
+        copy.voted_term().to_bits(),
         position.term.to_bits(),
         position.end.to_u64(),
     ] {
         out.extend_from_slice(&number.to_le_bytes());
     }
     let (state, by) = match copy.state() {
-        State::Apart => (0, Term::ZERO),
-        State::InStep => (1, Term::ZERO),
-        State::Filling(by) => (2, by),
+        State::OutOfSync => (0, Term::ZERO),
+        State::InSync => (1, Term::ZERO),
+        State::SnapshotTransfer(by) => (2, by),
     };
     out.push(state);
     out.extend_from_slice(&by.to_bits().to_le_bytes());
-    out.push(u8::from(copy.is_short()));
+    out.push(u8::from(copy.may_have_lost_log()));
 }
 
-/// Reads what [`encode_copy`] has written.
-pub(crate) fn decode_copy(bytes: &[u8]) -> Option<PartitionCopy> {
-    let [promised, term, end] = numbers(bytes)?;
+/// Reads what [`encode_replica`] has written.
+pub(crate) fn decode_replica(bytes: &[u8]) -> Option<ReplicaState> {
+    let [voted_term, term, end] = numbers(bytes)?;
     let (state, rest) = bytes.get(24..)?.split_first()?;
     let [by] = numbers(rest)?;
     let state = match state {
-        0 => State::Apart,
-        1 => State::InStep,
-        2 => State::Filling(Term::from_bits(by)),
+        0 => State::OutOfSync,
+        1 => State::InSync,
+        2 => State::SnapshotTransfer(Term::from_bits(by)),
         _ => return None,
     };
     let position = Position::new(Term::from_bits(term), LogOffset::from_u64(end));
-    let is_short = *rest.get(8)? != 0;
-    Some(PartitionCopy::restored(
-        Term::from_bits(promised),
+    let may_have_lost_log = *rest.get(8)? != 0;
+    Some(ReplicaState::restored(
+        Term::from_bits(voted_term),
         position,
         state,
-        is_short,
+        may_have_lost_log,
     ))
 }
 
 /// Size of what is known of a copy, in bytes.
-pub(crate) const COPY_BYTES: usize = 34;
+pub(crate) const REPLICA_BYTES: usize = 34;
 
 /// Appends changes: for each where it ends `u64`, its version `u64`, database `u16`, size `u32`, and its effects. Numbers are
 /// little-endian.

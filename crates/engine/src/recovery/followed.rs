@@ -1,8 +1,8 @@
 //! Replays a leader's changes at the leader's time, so that they find the same keys expired as when they arrived.
 
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 use coterie_store::effect::{Effect, Stamped, Timing};
-use coterie_store::{AccessClock, Half};
+use coterie_store::{AccessClock, ConsistencyMode};
 
 use super::{Change, Loader, Loading};
 use crate::records::Problem;
@@ -42,8 +42,8 @@ impl Loading<'_> {
     ) -> Result<(), Problem> {
         self.begin_change(versions, Timing::of(effects));
         let own = versions.own;
-        let stamp = Stamp::new(own, Actor::default());
-        for effect in Stamped::new(database, stamp, effects).of(Half::Ordered) {
+        let stamp = Stamp::new(own, Incarnation::default());
+        for effect in Stamped::new(database, stamp, effects).of(ConsistencyMode::Linearizable) {
             let (database, effect, stamp) = effect?;
             let change = (database, &effect, stamp, false);
             match effect.key() {
@@ -63,7 +63,7 @@ impl Loading<'_> {
         key: &[u8],
         own: Version,
     ) {
-        self.partition.show(Half::Ordered);
+        self.partition.show(ConsistencyMode::Linearizable);
         if !stamped && own > self.start && self.partition.version_of(database, key) < Some(own) {
             self.partition.remove_expired(database, key, stamp.version);
             drop(self.partition.take_garbage());

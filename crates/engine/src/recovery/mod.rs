@@ -139,7 +139,7 @@ pub(crate) fn open(
     let marks = Marks::default();
     if let Some(checkpoint) = &checkpoint {
         let received = decode_received(checkpoint.metadata());
-        received.for_each(|(half, actor, at)| marks.raise(half, actor, at));
+        received.for_each(|(mode, incarnation, at)| marks.raise(mode, incarnation, at));
     }
     let manifest = checkpoint.as_ref().map(Manifest::of).transpose()?;
     if !has_local_values {
@@ -174,7 +174,7 @@ pub(crate) fn open(
         old_copies: coterie_base::lock::Mutex::new(OldCopies::new(options.partitions.count())),
         discarded_files: Default::default(),
         everywhere: Default::default(),
-        new_birth_pins: 0.into(),
+        new_creation_pins: 0.into(),
         sibling_databases: Default::default(),
         has_sibling_databases: Default::default(),
         cluster_format: ClusterVersion::OLDEST_WRITTEN.format().into(),
@@ -231,7 +231,7 @@ pub(crate) fn open(
     }
     if let Some(loss) = engine.log.loss() {
         engine.forget_prior_votes();
-        engine.set_short(loss);
+        engine.note_possible_log_loss(loss);
         // A repair may have left no trace of copies. Its note stays until the node knows whether it is one of several.
         if loss == Loss::Reboot {
             engine.log.settle_loss();
@@ -273,8 +273,8 @@ fn check_layout(configured: Partitions, payload: &[u8]) -> Result<(), RecoveryEr
 pub fn check_databases(store: &Store, configured: u32) -> Result<(), RecoveryError> {
     for id in store.ids() {
         let mut partition = store.lock(id);
-        for half in partition.halves() {
-            partition.show(half);
+        for mode in partition.consistency_modes() {
+            partition.show(mode);
             let used = |database: &DatabaseId| {
                 partition
                     .keyspace(*database)

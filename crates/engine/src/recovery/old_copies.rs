@@ -1,8 +1,8 @@
 //! Finds the old copies of incomplete replicas in the log, and goes back to them (R23).
 
+use coterie_consensus::{Position, ReplicaState, State};
 use coterie_disk::wal::Record;
-use coterie_order::{PartitionCopy, Position, State};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 
 use super::{Load, Loading};
 use crate::records::sections::{self, Section};
@@ -13,7 +13,7 @@ impl Load<'_> {
     /// Call it once all is loaded. Reads the log again only if a replica is incomplete.
     pub(crate) fn find_old_copies(&self) {
         let (engine, standings) = (self.engine, self.engine.standings());
-        if engine.group_standing().filling.is_some() {
+        if engine.group_standing().snapshot_transfer.is_some() {
             self.log.records().for_each(|it| self.note_states(&it));
         }
         let mut copies = engine.old_copies.lock();
@@ -30,9 +30,9 @@ impl Load<'_> {
                 Ok(Payload::Copy(copy) | Payload::Joined(copy, _)) => copy,
                 Ok(Payload::Start(start)) => {
                     let position = Position::new(start.term, section.end);
-                    PartitionCopy::restored(start.term, position, State::InStep, false)
+                    ReplicaState::restored(start.term, position, State::InSync, false)
                 }
-                Ok(Payload::Alone | Payload::MovedAway) => PartitionCopy::default(),
+                Ok(Payload::Alone | Payload::MovedAway) => ReplicaState::default(),
                 _ => continue,
             };
             let mut copies = self.engine.old_copies.lock();
@@ -54,16 +54,16 @@ impl Loading<'_> {
 
     /// Takes from such a record only its version, its vote, and whether the log may have lost changes.
     pub(crate) fn pass_over(&mut self, record: &Section<'_>) -> Result<(), Problem> {
-        self.partition.show(Half::Ordered);
+        self.partition.show(ConsistencyMode::Linearizable);
         self.partition.clock().observe(record.version);
         if let Payload::Copy(later) | Payload::Joined(later, _) = record.decoded()? {
-            self.partition.change_copy(|own| {
-                let is_short = own.is_short() || later.is_short();
-                *own = PartitionCopy::restored(
-                    later.promised(),
+            self.partition.change_replica(|own| {
+                let may_have_lost_log = own.may_have_lost_log() || later.may_have_lost_log();
+                *own = ReplicaState::restored(
+                    later.voted_term(),
                     own.position(),
-                    State::Apart,
-                    is_short,
+                    State::OutOfSync,
+                    may_have_lost_log,
                 );
             });
         }

@@ -1,11 +1,11 @@
 //! Replays the records of the log over the partitions that one thread loads.
 
+use coterie_consensus::{Position, ReplicaState, State};
 use coterie_disk::wal::{LogOffset, Record};
-use coterie_order::{PartitionCopy, Position, State};
-use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId, Stamp, Version};
 use coterie_store::effect::{EXPIRY, Effect, Stamped, Timing};
 use coterie_store::linearizable::replies::Source;
-use coterie_store::{AccessClock, Half, PartitionGuard, Store};
+use coterie_store::{AccessClock, ConsistencyMode, PartitionGuard, Store};
 
 use super::followed::Versions;
 use super::unsettled::Unsettled;
@@ -92,10 +92,10 @@ impl<'a> Loader<'a> {
     }
 
     fn replay_section(&mut self, record: &Section<'_>) -> Result<(), Problem> {
-        let (stamped, actor, effects) = match record.decoded()? {
+        let (stamped, incarnation, effects) = match record.decoded()? {
             Payload::Effects(effects) => {
                 self.note_change(record, record.end);
-                (false, Actor::default(), effects)
+                (false, Incarnation::default(), effects)
             }
             Payload::Followed(
                 Shipped {
@@ -106,22 +106,22 @@ impl<'a> Loader<'a> {
                 leader,
             ) => {
                 if self.notes {
-                    self.marks.raise(Half::Ordered, origin, end);
+                    self.marks.raise(ConsistencyMode::Linearizable, origin, end);
                 }
                 self.note_change(record, end);
                 if let Some(leader) = leader {
                     return self.replay_ahead(record, leader, effects);
                 }
-                (false, Actor::default(), effects)
+                (false, Incarnation::default(), effects)
             }
-            Payload::Coordinated(actor, effects) => (true, actor, effects),
+            Payload::Coordinated(incarnation, effects) => (true, incarnation, effects),
             Payload::Received(Shipped {
                 origin,
                 end,
                 effects,
             }) => {
                 if self.notes {
-                    self.marks.raise(Half::Merging, origin, end);
+                    self.marks.raise(ConsistencyMode::Eventual, origin, end);
                 }
                 (true, origin, effects)
             }
@@ -135,11 +135,11 @@ impl<'a> Loader<'a> {
         if record.partition != MANY && self.loading(record.partition).is_none() {
             return Ok(());
         }
-        let stamp = Stamp::new(record.version, actor);
-        let half = if stamped {
-            Half::Merging
+        let stamp = Stamp::new(record.version, incarnation);
+        let mode = if stamped {
+            ConsistencyMode::Eventual
         } else {
-            Half::Ordered
+            ConsistencyMode::Linearizable
         };
         let untimed = self.untimed.filter(|it| record.end <= it.end);
         let begin = |loading: &mut Loading<'_>| {
@@ -149,7 +149,7 @@ impl<'a> Loader<'a> {
         };
         // A change may have nothing but its time.
         self.loading(record.partition).into_iter().for_each(begin);
-        for effect in Stamped::new(record.database, stamp, effects).of(half) {
+        for effect in Stamped::new(record.database, stamp, effects).of(mode) {
             let (database, effect, stamp) = effect?;
             let change = (database, &effect, stamp, stamped);
             let access = self.access;
@@ -179,9 +179,9 @@ impl<'a> Loader<'a> {
         if record.partition != MANY
             && let Some(loading) = self.loading(record.partition)
             && record.version > loading.start
-            && loading.is_ordered()
+            && loading.is_linearizable_replica()
         {
-            loading.partition.change_copy(|copy| copy.replayed(end));
+            loading.partition.change_replica(|copy| copy.replayed(end));
             loading.partition.clock().observe(record.version);
         }
     }
@@ -208,7 +208,7 @@ impl<'a> Loading<'a> {
 
     /// Goes to the time of a change whose version is that of its leader.
     fn begin_own_change(&mut self, version: Version, effects: &[u8], untimed: Option<Untimed>) {
-        let timing = match untimed.filter(|_| !self.is_ordered()) {
+        let timing = match untimed.filter(|_| !self.is_linearizable_replica()) {
             Some(untimed) => Timing::of_change(version, version.millis().min(untimed.left_ms)),
             None => Timing::of(effects),
         };
@@ -223,7 +223,7 @@ impl<'a> Loading<'a> {
 
     /// Goes to the time of a change, unless the checkpoint has it.
     pub(crate) fn begin_change(&mut self, Versions { own, leader }: Versions, timing: Timing) {
-        self.partition.show(Half::Ordered);
+        self.partition.show(ConsistencyMode::Linearizable);
         if own > self.start {
             self.partition.begin_change(own, leader, timing);
             // A change without effects counts too.
@@ -233,14 +233,14 @@ impl<'a> Loading<'a> {
     }
 
     /// Returns whether the partition was one of a cluster with leaders by then. Shows the half with their changes.
-    pub fn is_ordered(&mut self) -> bool {
-        self.partition.show(Half::Ordered);
-        self.partition.is_ordered()
+    pub fn is_linearizable_replica(&mut self) -> bool {
+        self.partition.show(ConsistencyMode::Linearizable);
+        self.partition.is_linearizable_replica()
     }
 
     /// Replays that the partition was emptied, or what replicas merge of it because it was moving here since an epoch.
     fn forget(&mut self, record: &Section<'_>, since: Option<Epoch>) {
-        let is_in_checkpoint = self.is_ordered() && record.version <= self.start;
+        let is_in_checkpoint = self.is_linearizable_replica() && record.version <= self.start;
         if since.is_none() && !is_in_checkpoint {
             self.partition.empty();
             drop(self.partition.take_garbage());
@@ -250,7 +250,7 @@ impl<'a> Loading<'a> {
             self.partition.merge_all_if_untold();
         }
         // All that was merged since is in the log, too.
-        self.partition.show(Half::Merging);
+        self.partition.show(ConsistencyMode::Eventual);
         if let Some(since) = since {
             self.partition.set_joined(since);
         }
@@ -261,12 +261,12 @@ impl<'a> Loading<'a> {
     /// Ends the blocks of a walk that began at this version.
     pub fn restored(&mut self, start: Version) {
         self.start = start;
-        for half in self.partition.halves() {
-            self.partition.show(half);
+        for mode in self.partition.consistency_modes() {
+            self.partition.show(mode);
             self.partition.hold_tombstones(false);
             self.partition.clock().observe(self.start);
         }
-        self.partition.show(Half::Ordered);
+        self.partition.show(ConsistencyMode::Linearizable);
     }
 
     /// Replays what the log has of a partition besides its changes.
@@ -281,8 +281,8 @@ impl<'a> Loading<'a> {
             Payload::MovingHere(since) => self.forget(record, Some(since)),
             _ if record.version <= self.start => {}
             _ => {
-                self.partition.show(Half::Ordered);
-                self.replay_ordered(record, payload, access)?;
+                self.partition.show(ConsistencyMode::Linearizable);
+                self.replay_linearizable(record, payload, access)?;
                 self.partition.clock().observe(record.version);
             }
         }
@@ -290,7 +290,7 @@ impl<'a> Loading<'a> {
     }
 
     /// Replays a record of an ordered partition that the checkpoint lacks.
-    fn replay_ordered(
+    fn replay_linearizable(
         &mut self,
         record: &Section<'_>,
         payload: Payload<'_>,
@@ -300,14 +300,15 @@ impl<'a> Loading<'a> {
             Payload::Modes(modes) | Payload::ChangedOver(modes) => {
                 replay_modes(&mut self.partition, modes);
                 if record.kind == CHANGED_OVER {
-                    self.partition.change_copy(|copy| copy.replayed(record.end));
+                    self.partition
+                        .change_replica(|copy| copy.replayed(record.end));
                 }
                 drop(self.partition.take_garbage());
             }
             Payload::Start(start) => {
                 let position = Position::new(start.term, record.end);
-                let copy = PartitionCopy::restored(start.term, position, State::InStep, false);
-                self.partition.change_copy(|own| *own = copy);
+                let copy = ReplicaState::restored(start.term, position, State::InSync, false);
+                self.partition.change_replica(|own| *own = copy);
             }
             Payload::Replayed(change) => {
                 self.replay_history(record, &change, access)?;
@@ -335,10 +336,10 @@ impl<'a> Loading<'a> {
                         access,
                     )?;
                 }
-                self.partition.change_copy(|own| *own = copy);
+                self.partition.change_replica(|own| *own = copy);
             }
             Payload::Copy(copy) => {
-                self.partition.change_copy(|own| *own = copy);
+                self.partition.change_replica(|own| *own = copy);
                 self.partition.index_logged_state();
             }
             Payload::Filled(part) => {
@@ -363,8 +364,16 @@ impl<'a> Loading<'a> {
         own: Version,
         access: &AccessClock,
     ) {
-        let (database, _, Stamp { version, actor }, stamped) = change;
-        if actor == EXPIRY {
+        let (
+            database,
+            _,
+            Stamp {
+                version,
+                incarnation,
+            },
+            stamped,
+        ) = change;
+        if incarnation == EXPIRY {
             return self.replay_expiry(change, key, own);
         }
         if stamped {
@@ -373,7 +382,7 @@ impl<'a> Loading<'a> {
         if version <= self.start {
             return;
         }
-        self.partition.show(Half::Ordered);
+        self.partition.show(ConsistencyMode::Linearizable);
         if Source::of(change.1).is_some() && !self.unsettled.is_some_and(|it| it.contains(own)) {
             return;
         }
@@ -407,7 +416,7 @@ impl<'a> Loading<'a> {
     /// Merges a change. Merging is idempotent, so nothing has to be skipped.
     fn merge(&mut self, (database, effect, stamp, _): Change<'_, '_>, access: &AccessClock) {
         self.partition.merge_all_if_untold();
-        self.partition.show(Half::Merging);
+        self.partition.show(ConsistencyMode::Eventual);
         self.partition.merge(database, effect, stamp, access);
         drop(self.partition.take_garbage());
     }

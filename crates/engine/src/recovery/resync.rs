@@ -35,7 +35,7 @@ impl Loader<'_> {
 
 impl Loading<'_> {
     fn index_position(&mut self, offset: LogOffset) {
-        if self.is_ordered() {
+        if self.is_linearizable_replica() {
             // The position in the checkpoint may include records that are still to come.
             self.partition.index_position_after(self.start, offset);
             self.partition.index_merged(offset);

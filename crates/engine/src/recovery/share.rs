@@ -10,12 +10,12 @@ use coterie_disk::wal::checkpoint::Checkpoint;
 use coterie_disk::wal::{LogOffset, Record, Recovery};
 use coterie_protocol::{PartitionId, Stamp, Version};
 use coterie_store::effect::Stamped;
-use coterie_store::{AccessClock, Half};
+use coterie_store::{AccessClock, ConsistencyMode};
 
 use super::unsettled::Unsettled;
 use super::{Loader, Loading, RecoveryError, Untimed};
 use crate::changes::Retention;
-use crate::checkpoint::{has_shelves, restore_block};
+use crate::checkpoint::{has_pages, restore_block};
 use crate::records::sections::{self, Section};
 use crate::records::{LAYOUT, PRIOR_VOTES, Payload};
 use crate::tiering::preloading::Missing;
@@ -133,8 +133,8 @@ impl Load<'_> {
         self.step(|| self.engine.store.lock(id).restore_time(time_ms));
         let mut entries = 0;
         checkpoint.visit(id, |block| {
-            if has_shelves(block) {
-                // Lost shelves outlast the tier and its files.
+            if has_pages(block) {
+                // Lost pages outlast the tier and its files.
                 self.engine.tiering.attach(&self.engine.store);
             }
             let count = self.step(|| {
@@ -151,7 +151,7 @@ impl Load<'_> {
             Ok::<(), RecoveryError>(())
         })?;
         self.step(|| Loading::new(&self.engine.store, id).restored(self.start(id)));
-        let standing = self.step(|| self.engine.copy_of(id).standing());
+        let standing = self.step(|| self.engine.replica_of(id).standing());
         self.engine.old_copies.lock().set(id, standing);
         Ok(entries)
     }
@@ -238,30 +238,30 @@ impl Loader<'_> {
         if record.partition != MANY && self.loading(record.partition).is_none() {
             return;
         }
-        let (half, effects) = match record.decoded() {
-            Ok(Payload::Effects(effects)) => (Half::Ordered, effects),
-            Ok(Payload::Followed(shipped, _)) => (Half::Ordered, shipped.effects),
-            Ok(Payload::Coordinated(_, effects)) => (Half::Merging, effects),
-            Ok(Payload::Received(shipped)) => (Half::Merging, shipped.effects),
+        let (mode, effects) = match record.decoded() {
+            Ok(Payload::Effects(effects)) => (ConsistencyMode::Linearizable, effects),
+            Ok(Payload::Followed(shipped, _)) => (ConsistencyMode::Linearizable, shipped.effects),
+            Ok(Payload::Coordinated(_, effects)) => (ConsistencyMode::Eventual, effects),
+            Ok(Payload::Received(shipped)) => (ConsistencyMode::Eventual, shipped.effects),
             _ => return,
         };
         let stamp = Stamp {
             version: record.version,
             ..Stamp::ZERO
         };
-        let effects = Stamped::new(record.database, stamp, effects).of(half);
+        let effects = Stamped::new(record.database, stamp, effects).of(mode);
         for (database, effect, stamp) in effects.map_while(Result::ok) {
             if let Some(key) = effect.key().filter(|_| effect.needs_value())
                 && let Some(Loading { partition, .. }) = self.loading(self.store.partition_of(key))
             {
-                partition.show(half);
+                partition.show(mode);
                 if let Some(address) = partition.missing_for(database, &effect)
                     && let Some(entry) = partition.find(database, key, 0)
-                    && (half == Half::Merging || entry.version() < stamp.version)
+                    && (mode == ConsistencyMode::Eventual || entry.version() < stamp.version)
                 {
                     needed.add(address, entry.value_bytes());
                 }
-                partition.show(Half::Ordered);
+                partition.show(ConsistencyMode::Linearizable);
             }
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use coterie_disk::wal::Recovery;
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Version};
 use coterie_store::effect::{Effect, Effects};
 use coterie_store::linearizable::replies::Source;
 
@@ -50,7 +50,7 @@ impl<'a> Unsettled<'a> {
 
 /// The origin and number of each such request so far, and the version of its record.
 #[derive(Default)]
-struct Requests(BTreeSet<(Actor, u64, Version)>);
+struct Requests(BTreeSet<(Incarnation, u64, Version)>);
 
 impl Requests {
     fn note_section(&mut self, section: &Section<'_>) {

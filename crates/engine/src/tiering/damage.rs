@@ -86,8 +86,8 @@ impl Engine {
         let (mut sweep, mut found) = (Sweep::default(), Vec::new());
         while sweep.next((&self.store, lock), &mut found, |it| {
             let all = it
-                .cold_shelves()
-                .map(|shelf| shelf.address())
+                .cold_pages()
+                .map(|page| page.address())
                 .chain(it.cold_address());
             Some(Vec::from_iter(all.filter(is_hit))).filter(|hit| !hit.is_empty())
         }) {
@@ -132,7 +132,9 @@ impl Engine {
     /// Returns up to `count_max` keys of a partition whose values are damaged.
     pub fn damaged_keys(&self, id: PartitionId, count_max: usize) -> Vec<(DatabaseId, Vec<u8>)> {
         let (store, mut count) = (&self.store, 0);
-        store.look_at_all(id, &mut |half| count += half.cold_totals().damaged as usize);
+        store.look_at_all(id, &mut |subpartition| {
+            count += subpartition.cold_totals().damaged as usize
+        });
         let lock: Lock<'_, '_> = &|id| Some(store.lock(id));
         let (mut sweep, mut found) = (Sweep::from_partition(id), Vec::new());
         while found.len() < count.min(count_max) && sweep.partition(store) == Some(id) {

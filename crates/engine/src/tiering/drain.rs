@@ -1,10 +1,10 @@
 //! Loads all cold values back into memory after the tier was turned off.
 
 use coterie_disk::tier::{Address, ReadError};
-use coterie_store::ColdShelf;
+use coterie_store::ColdPage;
 use coterie_store::value::cold::Wait;
 
-use super::shelves::for_each_shelved;
+use super::pages::for_each_paged;
 use super::sweep::{Found, Lock, Sweep};
 use crate::Engine;
 
@@ -34,8 +34,8 @@ impl Engine {
         if drain.found.is_empty() {
             let has_stubs = |id| {
                 let mut partition = store.lock(id);
-                let has_any = partition.halves().any(|half| {
-                    partition.show(half);
+                let has_any = partition.consistency_modes().any(|mode| {
+                    partition.show(mode);
                     partition.cold_totals().stored_bytes > 0
                 });
                 has_any.then_some(partition)
@@ -47,7 +47,7 @@ impl Engine {
                 });
                 if !has_more {
                     drain.sweep = Sweep::default();
-                    return self.drain_shelves(room);
+                    return self.drain_pages(room);
                 }
             }
         }
@@ -78,33 +78,33 @@ impl Engine {
         true
     }
 
-    /// Loads some shelves of lists and streams. Returns whether it did.
-    fn drain_shelves(&self, room: usize) -> bool {
-        let (store, mut shelves, mut bytes) = (&self.store, Vec::new(), 0usize);
-        for_each_shelved(
+    /// Loads some pages of lists and streams. Returns whether it did.
+    fn drain_pages(&self, room: usize) -> bool {
+        let (store, mut pages, mut bytes) = (&self.store, Vec::new(), 0usize);
+        for_each_paged(
             (store, &|id| Some(store.lock(id))),
             &mut |partition, found| {
                 let all = partition
-                    .find_shelved(found.database, &found.key)
+                    .find_paged(found.database, &found.key)
                     .into_iter()
-                    .flat_map(|it| it.cold_shelves());
-                let mut readable = all.filter(|it| it.address() != ColdShelf::LOST);
+                    .flat_map(|it| it.cold_pages());
+                let mut readable = all.filter(|it| it.address() != ColdPage::LOST);
                 while bytes < BATCH_BYTES
-                    && let Some(shelf) = readable.next()
-                    && bytes + shelf.bytes() <= room
+                    && let Some(page) = readable.next()
+                    && bytes + page.bytes() <= room
                 {
-                    bytes += shelf.bytes();
-                    shelves.push((found.key.clone(), shelf.address()));
+                    bytes += page.bytes();
+                    pages.push((found.key.clone(), page.address()));
                 }
             },
         );
         let mut has_worked = false;
-        for (key, address) in shelves {
+        for (key, address) in pages {
             match self.tiering.tier.read(address) {
                 Ok(_loaded) => {
                     has_worked |= store
                         .lock(store.partition_of(&key))
-                        .promote_shelf(&key, address)
+                        .promote_page(&key, address)
                 }
                 Err(_) => self.mark_damaged(&key, address),
             }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::{Entry, Half, POSITION_BITS, Store};
+use coterie_store::{ConsistencyMode, Entry, POSITION_BITS, Store};
 
 use super::sweep::{Found, Lock, select_slice};
 
@@ -30,7 +30,7 @@ impl Hand {
         &mut self,
         (store, lock): (&Store, Lock<'_, '_>),
         found: &mut Vec<(Found, T)>,
-        mut select: impl FnMut(&Entry, Half) -> Option<T>,
+        mut select: impl FnMut(&Entry, ConsistencyMode) -> Option<T>,
     ) -> bool {
         if self.0.is_empty() {
             self.begin_round(store, lock);
@@ -38,11 +38,11 @@ impl Hand {
         if let Some(Reverse(at)) = self.0.pop()
             && let Some(mut partition) = lock(at.partition)
         {
-            let half = partition.half_of(at.database);
-            partition.show(half);
+            let mode = partition.mode_of(at.database);
+            partition.show(mode);
             let place = (at.partition, at.database, at.position);
             if let Some(keyspace) = partition.keyspace(at.database)
-                && let Some(position) = select_slice(keyspace, place, found, |it| select(it, half))
+                && let Some(position) = select_slice(keyspace, place, found, |it| select(it, mode))
             {
                 let due = at.due + (position - at.position);
                 self.0.push(Reverse(Cursor {
@@ -58,8 +58,8 @@ impl Hand {
     fn begin_round(&mut self, store: &Store, lock: Lock<'_, '_>) {
         let partitions = u64::from(store.layout().count());
         for mut guard in store.ids().filter_map(lock) {
-            for half in guard.halves() {
-                guard.show(half);
+            for mode in guard.consistency_modes() {
+                guard.show(mode);
                 self.0.extend(guard.databases().filter_map(|database| {
                     let slices = guard.keyspace(database)?.len().div_ceil(SLICE_KEYS);
                     let width = (1u64 << POSITION_BITS).checked_div(slices as u64)?;

@@ -81,14 +81,14 @@ impl Missing {
     }
 
     fn add_effect(&mut self, partition: &Partition, database: DatabaseId, effect: &Effect<'_>) {
-        if let Some(shelf) = partition.cold_to_tell(database, effect) {
-            self.add(shelf.address(), shelf.bytes());
+        if let Some(page) = partition.cold_to_tell(database, effect) {
+            self.add(page.address(), page.bytes());
         }
         if let Some(key) = partition.missing_for(database, effect).and(effect.key()) {
             self.add_key(partition, database, key);
-            for shelf in partition.cold_shelves_for(database, effect) {
-                if !shelf.is_loaded() {
-                    self.add(shelf.address(), shelf.bytes());
+            for page in partition.cold_pages_for(database, effect) {
+                if !page.is_loaded() {
+                    self.add(page.address(), page.bytes());
                 }
             }
         }
@@ -186,7 +186,7 @@ impl Engine {
     /// Adds the value of a key.
     pub fn find_missing_key(&self, missing: &mut Missing, database: DatabaseId, key: &[u8]) {
         if let Some(mut guard) = self.lock_to_search(self.store.partition_of(key)) {
-            guard.show(guard.half_of(database));
+            guard.show(guard.mode_of(database));
             missing.add_key(&guard, database, key);
         }
     }
@@ -217,7 +217,7 @@ impl Engine {
         let mut edits = edits(database, effects).take(SEARCHED_EDITS_MAX).peekable();
         if let Some(mut guard) = edits.peek().and_then(|_| self.lock_to_search(id)) {
             for (database, effect) in edits {
-                guard.show(guard.half_of(database));
+                guard.show(guard.mode_of(database));
                 missing.add_effect(&guard, database, &effect);
             }
         }
@@ -263,7 +263,7 @@ impl Engine {
         for _ in 0..ATTEMPTS_MAX {
             let mut missing = Missing::default();
             {
-                let guard = self.store.lock_merging(id);
+                let guard = self.store.lock_eventual(id);
                 if guard.may_have_stubs() {
                     add(&mut missing, &guard);
                 }
@@ -273,6 +273,6 @@ impl Engine {
             }
             loaded = missing.load(self).await;
         }
-        (self.store.lock_merging(id), loaded)
+        (self.store.lock_eventual(id), loaded)
     }
 }

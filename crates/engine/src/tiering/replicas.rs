@@ -7,7 +7,7 @@ use coterie_base::databases::Databases;
 use coterie_disk::tier::{Address, Loaded};
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::value::module::MERGED_BYTES_MAX;
-use coterie_store::{ColdShelf, Entry, Half, Kind, Partition, ShelfCopy};
+use coterie_store::{ColdPage, ConsistencyMode, Entry, Kind, PageCopy, Partition};
 
 use super::Tiering;
 use super::sweep::{Lock, Sweep};
@@ -29,7 +29,7 @@ impl HotKeys {
     /// Blocks.
     pub fn next_sample(&mut self, engine: &Engine, now_ms: u64) -> Vec<(DatabaseId, Vec<u8>)> {
         let (store, clock) = (&engine.store, engine.access_at(now_ms));
-        let lock: Lock<'_, '_> = &|id| store.promised(id).1.then(|| store.lock_briefly(id))?;
+        let lock: Lock<'_, '_> = &|id| store.voted_term(id).1.then(|| store.lock_briefly(id))?;
         let (mut found, mut visited, mut key_bytes, mut value_bytes) = (Vec::new(), 0, 0, 0);
         while visited < VISITED_MAX
             && found.len() < Self::KEYS_MAX / 2
@@ -102,7 +102,7 @@ impl Engine {
                 window.load_blocking(self, next);
             }
             if let Some(mut guard) = self.store.lock_briefly(self.store.partition_of(key)) {
-                guard.show(guard.half_of(database));
+                guard.show(guard.mode_of(database));
                 guard.warm(database, key, &clock);
             }
         }
@@ -128,7 +128,7 @@ impl Engine {
         }
     }
 
-    /// Spills the inner shelves of a long list or stream that is being built outside the store. Blocks.
+    /// Spills the inner pages of a long list or stream that is being built outside the store. Blocks.
     pub(crate) fn spill_scratch(
         &self,
         scratch: &mut Partition,
@@ -136,10 +136,10 @@ impl Engine {
         key: &[u8],
     ) -> io::Result<()> {
         let (tiering, entry) = (&self.tiering, scratch.find(database, key, 0));
-        let Some(entry) = entry.filter(|it| tiering.is_on() && it.goes_by_shelf()) else {
+        let Some(entry) = entry.filter(|it| tiering.is_on() && it.goes_by_page()) else {
             return Ok(());
         };
-        let copies = Vec::from_iter(entry.shelf_copies(usize::MAX));
+        let copies = Vec::from_iter(entry.page_copies(usize::MAX));
         if self.room_for_values() <= 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -148,13 +148,13 @@ impl Engine {
             return Err(io::ErrorKind::Interrupted.into());
         }
         tiering.source.attach(&self.store);
-        // Each write is padded, so small shelves go together.
-        for batch in copies.chunks(ColdShelf::BATCH) {
-            let values = Vec::from_iter(batch.iter().map(ShelfCopy::encode));
+        // Each write is padded, so small pages go together.
+        for batch in copies.chunks(ColdPage::BATCH) {
+            let values = Vec::from_iter(batch.iter().map(PageCopy::encode));
             let records = Vec::from_iter(values.iter().map(|it| (key, &it[..])));
             let addresses = spiller.output.writer(tiering).append(&records)?;
             for (copy, address) in batch.iter().zip(addresses) {
-                scratch.install_shelf(database, key, copy, address);
+                scratch.install_page(database, key, copy, address);
             }
         }
         Ok(())
@@ -163,13 +163,13 @@ impl Engine {
     /// Returns a key that keeps some databases from merging, since its value could not travel in one piece. Blocks.
     pub fn unmergeable_key(&self, databases: &Databases) -> Option<Vec<u8>> {
         let lock: Lock<'_, '_> = &|id| Some(self.store.lock(id));
-        let select = |entry: &Entry, half| {
-            let value =
-                (half == Half::Ordered && entry.is_large_module()).then(|| entry.module())??;
+        let select = |entry: &Entry, mode| {
+            let value = (mode == ConsistencyMode::Linearizable && entry.is_large_module())
+                .then(|| entry.module())??;
             (value.encoded_bytes_max() > MERGED_BYTES_MAX).then_some(())
         };
         let (mut sweep, mut found) = (Sweep::default(), Vec::new());
-        while sweep.next_with_half((&self.store, lock), &mut found, select) {}
+        while sweep.next_with_mode((&self.store, lock), &mut found, select) {}
         let (first, ()) = found
             .into_iter()
             .find(|it| databases.contains(it.0.database))?;
@@ -184,16 +184,16 @@ impl Engine {
         }
         let describe = |entry: &Entry| {
             let is_cold = entry.kind() != Kind::String && entry.is_cold();
-            (is_cold || entry.has_cold_shelves()).then(|| ColdCollections {
+            (is_cold || entry.has_cold_pages()).then(|| ColdCollections {
                 addresses: entry
-                    .cold_shelves()
+                    .cold_pages()
                     .map(|it| it.address())
                     .chain(entry.missing())
                     .collect(),
                 bytes: if is_cold {
                     entry.value_bytes()
                 } else {
-                    entry.cold_shelf_bytes()
+                    entry.cold_page_bytes()
                 } as u64,
                 keys: Vec::new(),
                 is_damaged: entry.is_damaged(),

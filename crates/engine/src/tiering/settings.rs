@@ -126,9 +126,11 @@ impl Engine {
         if next.disk_tier || next.maxmemory == 0 || !self.store.may_have_stubs() {
             return Ok(());
         }
-        let mut cold = self.store.shelf_totals().value_bytes;
+        let mut cold = self.store.page_totals().value_bytes;
         for id in self.store.ids() {
-            (self.store).look_at_all(id, &mut |half| cold += half.cold_totals().value_bytes);
+            (self.store).look_at_all(id, &mut |subpartition| {
+                cold += subpartition.cold_totals().value_bytes
+            });
         }
         // The allocator rounds a size up by as much as a quarter.
         let needed = overhead + self.store.allocated_bytes() as u64 + cold + cold / 4;

@@ -11,13 +11,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_base::clock::Clock;
 use coterie_disk::tier::{Address, RECORD_BYTES_MAX};
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::{AccessClock, Entry, Half, Partition, Store};
+use coterie_store::{AccessClock, ConsistencyMode, Entry, Partition, Store};
 
 use super::Tiering;
 use super::disk::Output;
 use super::hand::Hand;
+use super::pages::{self, Ends, Outgoing};
 use super::pressure::margin;
-use super::shelves::{self, Ends, Outgoing};
 use super::sweep::{Found, Lock, Sweep};
 use crate::Engine;
 
@@ -30,7 +30,7 @@ const CHOICE_MIN: usize = 16;
 /// Number of values that are copied or replaced under one lock.
 const KEYS_PER_LOCK: usize = 32;
 /// Number of long lists and streams that are visited for each batch, on average.
-const SHELVED_PER_BATCH: usize = 256;
+const PAGED_PER_BATCH: usize = 256;
 /// Spilling stops when less than one part in this many of the memory could be spilled, since a sweep would gain too little.
 const SPILLABLE_FRACTION: u64 = 10;
 
@@ -58,8 +58,8 @@ enum Eligible {
 
 /// Returns the bytes of an entry that may go.
 #[inline]
-fn spillable(entry: &Entry, half: Half, eligible: Eligible) -> Option<u64> {
-    if half == Half::Ordered && entry.goes_by_shelf() {
+fn spillable(entry: &Entry, mode: ConsistencyMode, eligible: Eligible) -> Option<u64> {
+    if mode == ConsistencyMode::Linearizable && entry.goes_by_page() {
         return match eligible {
             _ if entry.key().len() > RECORD_BYTES_MAX / 2 => None,
             Eligible::All => Ends::Go.spillable(entry),
@@ -89,24 +89,24 @@ pub(super) struct Spiller {
     /// Whether the last round has found too little.
     is_scarce: bool,
     /// Number of batches until the long lists and streams are visited again.
-    shelves_due: usize,
+    pages_due: usize,
 }
 
 impl Spiller {
     /// Returns the lists and streams that are partly on disk, and have grown since. Their middle goes before any value.
     fn middles(&mut self, data: (&Store, Lock<'_, '_>), bytes: u64) -> Vec<Candidate> {
         let (mut candidates, mut visited) = (Vec::new(), 0);
-        if let Some(left) = self.shelves_due.checked_sub(1) {
-            self.shelves_due = left;
+        if let Some(left) = self.pages_due.checked_sub(1) {
+            self.pages_due = left;
             return candidates;
         }
-        shelves::for_each_shelved(data, &mut |partition, found| {
-            let entry = partition.find_shelved(found.database, &found.key);
+        pages::for_each_paged(data, &mut |partition, found| {
+            let entry = partition.find_paged(found.database, &found.key);
             let size = entry.and_then(|it| Ends::Stay.spillable(it));
             candidates.extend(size.map(|size| (found, (size, 0))));
             visited += 1;
         });
-        self.shelves_due = visited / SHELVED_PER_BATCH;
+        self.pages_due = visited / PAGED_PER_BATCH;
         candidates.sort_by_key(|(_, (size, _))| Reverse(*size));
         candidates.truncate(batch_len(&candidates, bytes));
         candidates
@@ -122,8 +122,8 @@ impl Spiller {
     ) -> Vec<Candidate> {
         let (mut candidates, end) = (Vec::new(), self.seen_bytes + bytes);
         while self.seen_bytes < end || candidates.len() < CHOICE_MIN {
-            let has_more = self.hand.advance(data, &mut candidates, |entry, half| {
-                let bytes = spillable(entry, half, eligible)?;
+            let has_more = self.hand.advance(data, &mut candidates, |entry, mode| {
+                let bytes = spillable(entry, mode, eligible)?;
                 self.seen_bytes += bytes;
                 Some((bytes, entry.access()))
             });
@@ -142,8 +142,8 @@ impl Spiller {
 fn shortage(data: (&Store, Lock<'_, '_>), eligible: Eligible, bytes: u64) -> Option<Spilled> {
     let (mut sweep, mut seen) = (Sweep::default(), 0);
     while seen <= bytes {
-        let has_more = sweep.next_with_half::<()>(data, &mut Vec::new(), |entry, half| {
-            seen += spillable(entry, half, eligible)?;
+        let has_more = sweep.next_with_mode::<()>(data, &mut Vec::new(), |entry, mode| {
+            seen += spillable(entry, mode, eligible)?;
             None
         });
         if !has_more {
@@ -198,9 +198,9 @@ fn copy<'c>(
         let (mut partition, mut copies) = (lock(id)?, Vec::with_capacity(run.len()));
         let mut garbage = Vec::new();
         for (found, _) in run {
-            partition.show(partition.half_of(found.database));
-            match tiering.copy_shelves(&mut partition, found, ends, BATCH_BYTES) {
-                Some(shelves) => copies.extend(shelves),
+            partition.show(partition.mode_of(found.database));
+            match tiering.copy_pages(&mut partition, found, ends, BATCH_BYTES) {
+                Some(pages) => copies.extend(pages),
                 None => copies.extend(
                     partition
                         .copy_value(found.database, &found.key)
@@ -308,7 +308,7 @@ impl Tiering {
                 continue;
             };
             for (copy, address) in copies.iter().zip(own) {
-                partition.show(partition.half_of(copy.database()));
+                partition.show(partition.mode_of(copy.database()));
                 installed += u64::from(install(copy, &mut partition, *address));
                 garbage.append(&mut partition.take_garbage());
             }
@@ -326,7 +326,7 @@ impl Engine {
     pub fn spill_some(&self) -> Spilled {
         let (tiering, room) = (&self.tiering, self.room_for_values());
         if tiering.has_loaded_too_much(&self.store) {
-            shelves::unload_all((&self.store, &|id| self.store.lock_briefly(id)));
+            pages::unload_all((&self.store, &|id| self.store.lock_briefly(id)));
         }
         let used = tiering.pressure.used();
         let outcome = match tiering.spill_batch(&self.store, room) {
@@ -370,8 +370,8 @@ impl Engine {
         let (first, mut candidates) = (sweep.partition(store), Vec::new());
         let mut has_more = true;
         while has_more && !tiering.is_closed() {
-            has_more = sweep.next_with_half((store, lock), &mut candidates, |entry, half| {
-                Some((spillable(entry, half, Eligible::All)?, entry.access()))
+            has_more = sweep.next_with_mode((store, lock), &mut candidates, |entry, mode| {
+                Some((spillable(entry, mode, Eligible::All)?, entry.access()))
             });
             if let Some(only) = only {
                 candidates.retain(|(found, _)| (found.database, &found.key[..]) == only);
@@ -390,7 +390,7 @@ impl Engine {
                 candidates.drain(..done);
             }
         }
-        shelves::unload_all((store, lock));
+        pages::unload_all((store, lock));
         tiering.tier.clear_cache();
         Ok(())
     }

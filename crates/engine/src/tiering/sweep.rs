@@ -1,7 +1,7 @@
 //! Visits all entries of a store, with a partition locked for only one slice of them at a time.
 
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::{Entry, Half, Keyspace, PartitionGuard, Store};
+use coterie_store::{ConsistencyMode, Entry, Keyspace, PartitionGuard, Store};
 use smallvec::SmallVec;
 
 /// A way to lock a partition, or to pass it over.
@@ -45,15 +45,15 @@ impl Sweep {
         found: &mut Vec<(Found, T)>,
         mut select: impl FnMut(&Entry) -> Option<T>,
     ) -> bool {
-        self.next_with_half(data, found, |entry, _| select(entry))
+        self.next_with_mode(data, found, |entry, _| select(entry))
     }
 
     /// The same, but `select` also learns which half has the key.
-    pub(crate) fn next_with_half<T>(
+    pub(crate) fn next_with_mode<T>(
         &mut self,
         (store, lock): (&Store, Lock<'_, '_>),
         found: &mut Vec<(Found, T)>,
-        mut select: impl FnMut(&Entry, Half) -> Option<T>,
+        mut select: impl FnMut(&Entry, ConsistencyMode) -> Option<T>,
     ) -> bool {
         let Some(id) = self.partition(store) else {
             return false;
@@ -64,13 +64,13 @@ impl Sweep {
             && self.database < store.databases()
         {
             let database = DatabaseId(self.database as u16);
-            let half = partition.half_of(database);
-            partition.show(half);
+            let mode = partition.mode_of(database);
+            partition.show(mode);
             let Some(keyspace) = partition.keyspace(database).filter(|it| !it.is_empty()) else {
                 (self.database, self.position) = (self.database + 1, 0);
                 continue;
             };
-            let select = |entry: &Entry| select(entry, half);
+            let select = |entry: &Entry| select(entry, mode);
             let next = select_slice(keyspace, (id, database, self.position), found, select);
             self.position = next.unwrap_or(0);
             self.database += u32::from(next.is_none());

@@ -9,7 +9,7 @@ use coterie_disk::tier::Address;
 use coterie_protocol::PartitionId;
 use coterie_store::{Entry, Partition};
 
-use super::shelves::{Ends, Outgoing};
+use super::pages::{Ends, Outgoing};
 use super::spill::{BATCH_BYTES, WORTHWHILE, batch_len};
 use super::sweep::{Lock, Sweep};
 use crate::Engine;
@@ -21,13 +21,13 @@ fn unwritten(entry: &Entry) -> Option<(u64, u32)> {
     let bytes = entry
         .spillable_bytes()
         .filter(|it| WORTHWHILE.contains(it))?;
-    (!entry.is_stub() && !entry.goes_by_shelf()).then_some((bytes as u64, entry.access()))
+    (!entry.is_stub() && !entry.goes_by_page()).then_some((bytes as u64, entry.access()))
 }
 
 fn install(outgoing: &Outgoing<'_>, partition: &mut Partition, address: Address) -> bool {
     match outgoing {
         Outgoing::Value(copy) => partition.install_loaded(copy, address),
-        shelf => shelf.install(partition, address),
+        page => page.install(partition, address),
     }
 }
 

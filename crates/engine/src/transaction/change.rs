@@ -28,7 +28,7 @@ impl Transaction<'_> {
 
     /// Returns whether [`Effect::BlockSet`] and [`Effect::RangeDelete`] may be applied: they can't be merged.
     pub fn takes_bulk(&self) -> bool {
-        !self.is_replicated()
+        !self.is_eventually_consistent()
     }
 
     /// Returns whether an effect on one key may [name another](Effect::copied_key) in place of its value.
@@ -38,7 +38,7 @@ impl Transaction<'_> {
             // Consumers of changes may not have the other key.
             && !self.engine.keeps_changes()
             && !self.is_tentative
-            && !self.is_replicated()
+            && !self.is_eventually_consistent()
     }
 
     /// Prepares the locked partitions for new keys; see `Partition::expect_keys`.
@@ -64,7 +64,7 @@ impl Transaction<'_> {
         mut effects: impl Iterator<Item = Effect<'e>>,
     ) {
         // Without a rollback, or where replicas merge, a change is made in one piece.
-        let is_whole = self.undo.is_none() || self.is_replicated();
+        let is_whole = self.undo.is_none() || self.is_eventually_consistent();
         let at_once = if is_whole { usize::MAX } else { AT_ONCE };
         let mut part: Vec<_> = effects.by_ref().take(at_once).collect();
         self.apply_all(database, &part);
@@ -89,7 +89,7 @@ impl Transaction<'_> {
     /// The same for one of several changes that are each complete by themselves, so that none has to be rolled back.
     pub fn apply_another(&mut self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         let is_plain = self.undo.is_none()
-            && self.actor.is_none()
+            && self.incarnation.is_none()
             && self.wanted.is_nothing()
             && self.sources.is_none();
         let ([effect], [_], true) = (effects, &self.guards[..], is_plain) else {
@@ -139,8 +139,8 @@ impl Transaction<'_> {
             self.note_affected(database, key, effects);
         }
         let (mut added, bytes_before) = (0, self.guards[index].allocated_bytes());
-        if let Some(actor) = self.actor {
-            self.merge_all(index, database, effects, actor);
+        if let Some(incarnation) = self.incarnation {
+            self.merge_all(index, database, effects, incarnation);
         } else {
             added = self.change_all(index, database, effects);
         }
@@ -155,7 +155,7 @@ impl Transaction<'_> {
     /// Begins a change of a key. Returns whether the key's creation has to be noted afterwards.
     #[inline]
     pub(super) fn begin_change(&mut self, database: DatabaseId, key: &[u8]) -> bool {
-        self.is_whole_aside = false;
+        self.has_whole_undo_image = false;
         !self.wanted.is_nothing() && self.note_effects(database, key)
     }
 
@@ -180,11 +180,11 @@ impl Transaction<'_> {
                 version >= self.guards[index].version(),
                 "versions of a partition never fall"
             );
-            self.set_aside(index, database, effect, version);
+            self.save_undo_image(index, database, effect, version);
             let (guard, access) = (&mut self.guards[index], &self.moment.access);
             let mut count = 1;
             if let Effect::ElementSet { kind, .. } = effect {
-                let is_saved = self.undo.is_none() || self.is_whole_aside;
+                let is_saved = self.undo.is_none() || self.has_whole_undo_image;
                 while is_saved
                     && let Some(Effect::ElementSet { kind: next, .. }) = rest.get(count)
                     && next == kind
@@ -204,18 +204,18 @@ impl Transaction<'_> {
     /// Saves what the next effect on a key changes, for a rollback, unless the current change has already saved the
     /// whole key.
     #[inline]
-    pub(super) fn set_aside(
+    pub(super) fn save_undo_image(
         &mut self,
         index: usize,
         database: DatabaseId,
         effect: &Effect<'_>,
         version: Version,
     ) {
-        let Some(undo) = self.undo.as_mut().filter(|_| !self.is_whole_aside) else {
+        let Some(undo) = self.undo.as_mut().filter(|_| !self.has_whole_undo_image) else {
             return;
         };
-        let before = self.guards[index].set_aside(database, effect, version);
-        self.is_whole_aside = before.is_whole();
+        let before = self.guards[index].save_undo_image(database, effect, version);
+        self.has_whole_undo_image = before.is_whole();
         undo.push(Undo::Key {
             guard: index,
             database,
@@ -227,7 +227,7 @@ impl Transaction<'_> {
     /// Records the request that made the changes, an [`Effect::Operation`]. Only in ordered partitions, after the request's
     /// last change.
     pub fn note_operation(&mut self, database: DatabaseId, operation: &Effect<'_>) {
-        debug_assert!(!self.is_replicated());
+        debug_assert!(!self.is_eventually_consistent());
         let Some(key) = operation.key() else { return };
         let index = self.guard(key);
         let recorded = self.record(database, operation);
@@ -243,7 +243,7 @@ impl Transaction<'_> {
         (delta, new): (i64, i64),
         expire_at: Option<u64>,
     ) {
-        if self.is_replicated() {
+        if self.is_eventually_consistent() {
             // Base and total are determined by the merge.
             let (base, total) = (Stamp::ZERO, 0);
             return self.apply(
@@ -275,7 +275,7 @@ impl Transaction<'_> {
         delta: i64,
         new: i64,
     ) {
-        if self.is_replicated() {
+        if self.is_eventually_consistent() {
             let (base, total) = (Stamp::ZERO, 0);
             return self.apply(
                 database,
@@ -301,7 +301,7 @@ impl Transaction<'_> {
         self.note_cleared();
         if self.covers_everything()
             && self.guards.iter().all(|guard| guard.is_tapped())
-            && self.actor.is_none()
+            && self.incarnation.is_none()
         {
             tap::tell_everywhere(&mut self.guards, database, &Effect::Clear);
         } else {
@@ -309,9 +309,9 @@ impl Transaction<'_> {
         }
         for index in 0..self.guards.len() {
             let (version, guard) = (self.version_in(index, version), &mut self.guards[index]);
-            if let Some(actor) = self.actor {
+            if let Some(incarnation) = self.incarnation {
                 debug_assert!(self.undo.is_none(), "refused in a cluster");
-                let stamp = Stamp::new(version, actor);
+                let stamp = Stamp::new(version, incarnation);
                 guard.merge(database, &Effect::Clear, stamp, &self.moment.access);
                 continue;
             }
@@ -334,7 +334,7 @@ impl Transaction<'_> {
         if let Effect::Clear = effect {
             return self.clear(database);
         }
-        if self.is_replicated() {
+        if self.is_eventually_consistent() {
             debug_assert!(false, "refused in a cluster");
             return;
         }

@@ -27,14 +27,14 @@ impl Transaction<'_> {
         } = self.moment;
         let is_alike = match self.group() {
             Some(term) => group_of(&guard) == Some(term) && !guard.merged().contains(database),
-            None => !guard.is_ordered() && guard.merged().is_empty(),
+            None => !guard.is_linearizable_replica() && guard.merged().is_empty(),
         };
         // All partitions must see one time, and none goes back.
         if !is_alike || self.engine.time_in(&mut guard, now_ms) > now_ms {
             return false;
         }
         if self.version != Version::ZERO {
-            let version = match guard.is_ordered() {
+            let version = match guard.is_linearizable_replica() {
                 true => guard.next_version(now_ms),
                 // Recovery would take an effect that is not newer than its partition for part of a checkpoint.
                 false if guard.clock().next(now_ms) > self.next => return false,

@@ -1,7 +1,7 @@
 //! Transactions over several partitions of a group, whose record has a section for each partition that they change (G1).
 
+use coterie_consensus::Term;
 use coterie_disk::wal::{LogOffset, RecordHeader};
-use coterie_order::Term;
 use coterie_protocol::{DatabaseId, Version};
 use coterie_store::PartitionGuard;
 use coterie_store::effect::{Effect, Effects, MovedFrom, encode_database, encode_skip};
@@ -35,8 +35,8 @@ impl Run<'_> {
 
 /// Returns the grouped term in which this node leads a partition.
 pub(super) fn group_of(guard: &PartitionGuard<'_>) -> Option<Term> {
-    let copy = guard.copy().filter(|copy| copy.leads())?;
-    Some(copy.promised()).filter(|term| term.is_grouped())
+    let copy = guard.replica().filter(|copy| copy.leads())?;
+    Some(copy.voted_term()).filter(|term| term.is_grouped())
 }
 
 impl Transaction<'_> {
@@ -47,18 +47,20 @@ impl Transaction<'_> {
             .guards
             .iter()
             .all(|guard| group_of(guard) == Some(term));
-        (is_common && !self.is_replicated()).then_some(term)
+        (is_common && !self.is_eventually_consistent()).then_some(term)
     }
 
     /// Returns whether other nodes may change the partitions that are not locked, so that it can't lock them as well.
     pub fn is_confined(&self) -> bool {
-        self.is_limited() && self.group().is_none()
+        self.is_clustered() && self.group().is_none()
     }
 
     /// Returns whether it has locked several partitions that have leaders.
     #[inline(always)]
     pub fn has_sections(&self) -> bool {
-        self.guards.len() > 1 && self.guards[0].is_ordered() && !self.is_replicated()
+        self.guards.len() > 1
+            && self.guards[0].is_linearizable_replica()
+            && !self.is_eventually_consistent()
     }
 
     /// Returns the version of the effect that was just recorded, in one of the partitions. Each section numbers its own

@@ -36,7 +36,7 @@ impl Transaction<'_> {
     /// Checks that none of these keys is locked.
     #[cold]
     pub fn check_keys(&mut self, keys: &mut dyn Iterator<Item = &[u8]>) -> Result<(), Locked> {
-        coterie_base::test_hooks::plant!(IgnoresKeyLocks, return Ok(()));
+        coterie_base::test_hooks::inject_bug!(IgnoresKeyLocks, return Ok(()));
         for key in keys {
             self.queue_behind(self.guard(key), |intent| intent.locks.contains(key))?;
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use coterie_base::lock::Mutex;
 use coterie_disk::tier::Loaded;
 use coterie_protocol::DatabaseId;
-use coterie_store::ColdShelf;
+use coterie_store::ColdPage;
 use coterie_store::effect::Effect;
 use coterie_store::value::cold::{ColdError, Wait};
 
@@ -75,14 +75,14 @@ impl Transaction<'_> {
         self.guards[index].promote(database, key, Wait::No)
     }
 
-    /// Frees the shelves of a list or stream that earlier commands have loaded.
-    pub fn unload_shelves(&mut self, database: DatabaseId, key: &[u8]) {
+    /// Frees the pages of a list or stream that earlier commands have loaded.
+    pub fn unload_pages(&mut self, database: DatabaseId, key: &[u8]) {
         let index = self.guard(key);
-        self.guards[index].unload_shelves(database, key);
+        self.guards[index].unload_pages(database, key);
     }
 
-    /// Returns the cold shelf that Redis replicas need for an effect on a key.
-    pub fn cold_to_tell(&self, database: DatabaseId, effect: &Effect<'_>) -> Option<&ColdShelf> {
+    /// Returns the cold page that Redis replicas need for an effect on a key.
+    pub fn cold_to_tell(&self, database: DatabaseId, effect: &Effect<'_>) -> Option<&ColdPage> {
         self.guards[self.guard(effect.key()?)].cold_to_tell(database, effect)
     }
 

@@ -17,7 +17,7 @@ impl Transaction<'_> {
     /// [`Transaction::final_version`].
     pub fn begin_long_write(&mut self, lets_others_write: bool) {
         debug_assert!(!self.has_changes());
-        if !self.is_limited() || self.is_replicated() {
+        if !self.is_clustered() || self.is_eventually_consistent() {
             return;
         }
         let now_ms = self.moment.now_ms;

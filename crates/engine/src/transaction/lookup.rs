@@ -108,7 +108,7 @@ impl Transaction<'_> {
 
     /// Returns a number that identifies the state of a key: while it stays the same, the key has not changed (`WATCH`).
     pub fn fingerprint(&mut self, database: DatabaseId, key: &[u8]) -> u64 {
-        if self.actor.is_some() {
+        if self.incarnation.is_some() {
             let is_there = self.is_there(database, key);
             // The digest is the same on every replica, but does not tell whether the key has expired.
             return self.digest(database, key) & !1 | u64::from(is_there);
@@ -121,9 +121,9 @@ impl Transaction<'_> {
             // Number of creations, which is far below any version. Each leader of an ordered partition has its own numbers.
             None => {
                 let term = guard
-                    .copy()
+                    .replica()
                     .map_or(0, |copy| copy.position().term.to_bits());
-                u64::from(guard.births(database, key)) | term << 32
+                u64::from(guard.creations(database, key)) | term << 32
             }
         }
     }
@@ -132,13 +132,13 @@ impl Transaction<'_> {
     pub fn watch(&mut self, database: DatabaseId, key: &[u8]) -> u64 {
         let index = self.guard(key);
         let guard = &mut self.guards[index];
-        if self.actor.is_none()
+        if self.incarnation.is_none()
             && guard
                 .live_version(database, key, self.moment.now_ms)
                 .is_none()
-            && guard.pin_births(database, key)
+            && guard.pin_creations(database, key)
         {
-            self.engine.note_birth_pin();
+            self.engine.note_creation_pin();
         }
         self.fingerprint(database, key)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{Actor, DatabaseId, Stamp};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp};
 use coterie_store::Entry;
 use coterie_store::effect::{Effect, Kind, StringEncoding};
 use coterie_store::value::module;
@@ -16,7 +16,7 @@ impl Transaction<'_> {
         index: usize,
         database: DatabaseId,
         effects: &[Effect<'_>],
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         let mut rest = effects;
         while let Some((effect, after)) = rest.split_first() {
@@ -25,22 +25,22 @@ impl Transaction<'_> {
                 // The lookup removes a key that has expired.
                 self.guards[index].get(database, key, self.moment.now_ms, None);
             } else {
-                self.begin_anew(index, database, key, makes_elements(effect), actor);
+                self.begin_anew(index, database, key, makes_elements(effect), incarnation);
             }
             match *effect {
                 Effect::Put { .. } | Effect::Delete { .. } => {
-                    self.overwrite(index, database, effect, actor);
+                    self.overwrite(index, database, effect, incarnation);
                 }
                 Effect::Count { .. } | Effect::Sketch { .. }
                     if self.is_written_whole(database, key) =>
                 {
-                    self.put_result(index, database, effect, actor);
+                    self.put_result(index, database, effect, incarnation);
                 }
                 Effect::Splice { .. } | Effect::PutPadded { .. } => {
                     let edits = after.iter();
                     let edits = edits.take_while(|next| matches!(next, Effect::Splice { .. }));
                     let (edits, others) = rest.split_at(1 + edits.count());
-                    self.put_edited(index, database, key, edits, actor);
+                    self.put_edited(index, database, key, edits, incarnation);
                     rest = others;
                     continue;
                 }
@@ -49,17 +49,17 @@ impl Transaction<'_> {
                         .iter()
                         .take_while(|it| matches!(it, Effect::ModuleEdit { .. }));
                     let (edits, others) = rest.split_at(edits.count());
-                    self.put_edited_module(index, database, edits, actor);
+                    self.put_edited_module(index, database, edits, incarnation);
                     rest = others;
                     continue;
                 }
                 Effect::Count { key, delta, .. } => {
-                    let count = self.guards[index].next_count(database, key, actor, delta);
-                    self.merge(index, database, &count, actor);
+                    let count = self.guards[index].next_count(database, key, incarnation, delta);
+                    self.merge(index, database, &count, incarnation);
                 }
                 Effect::Sketch { key, value, .. } => {
                     let sketch = self.guards[index].next_sketch(database, key, value);
-                    self.merge(index, database, &sketch, actor);
+                    self.merge(index, database, &sketch, incarnation);
                 }
                 Effect::HashCount {
                     key, field, delta, ..
@@ -67,13 +67,18 @@ impl Transaction<'_> {
                     if self.guards[index].is_field_lapsed(database, key, field) {
                         let (kind, element) = (Kind::Hash, field);
                         let delete = Effect::ElementDelete { kind, key, element };
-                        self.merge(index, database, &delete, actor);
+                        self.merge(index, database, &delete, incarnation);
                     }
-                    let count =
-                        self.guards[index].next_field_count(database, key, field, actor, delta);
-                    self.merge(index, database, &count, actor);
+                    let count = self.guards[index].next_field_count(
+                        database,
+                        key,
+                        field,
+                        incarnation,
+                        delta,
+                    );
+                    self.merge(index, database, &count, incarnation);
                 }
-                _ => self.merge(index, database, effect, actor),
+                _ => self.merge(index, database, effect, incarnation),
             }
             rest = after;
         }
@@ -86,7 +91,7 @@ impl Transaction<'_> {
         database: DatabaseId,
         key: &[u8],
         makes_elements: bool,
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         let (guard, now_ms) = (&mut self.guards[index], self.moment.now_ms);
         if guard.get(database, key, now_ms, None).is_some() {
@@ -95,7 +100,7 @@ impl Transaction<'_> {
         let forgotten = || makes_elements.then(|| guard.begins_anew(database, key))?;
         // A `Delete` instead would remove what other nodes create at the same time.
         if let Some(settled) = guard.lapsed(database, key, now_ms).or_else(forgotten) {
-            self.merge(index, database, &Effect::Anew { key, settled }, actor);
+            self.merge(index, database, &Effect::Anew { key, settled }, incarnation);
         }
     }
 
@@ -104,11 +109,11 @@ impl Transaction<'_> {
         index: usize,
         database: DatabaseId,
         effect: &Effect<'_>,
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         let version = self.record(database, effect);
-        self.set_aside(index, database, effect, version);
-        let stamp = Stamp::new(version, actor);
+        self.save_undo_image(index, database, effect, version);
+        let stamp = Stamp::new(version, incarnation);
         self.guards[index].merge(database, effect, stamp, &self.moment.access);
     }
 
@@ -119,7 +124,7 @@ impl Transaction<'_> {
         database: DatabaseId,
         key: &[u8],
         edits: &[Effect<'_>],
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         let now_ms = self.moment.now_ms;
         let old = self.guards[index].get(database, key, now_ms, None);
@@ -139,7 +144,7 @@ impl Transaction<'_> {
             encoding: StringEncoding::Raw,
             expire_at,
         };
-        self.overwrite(index, database, &put, actor);
+        self.overwrite(index, database, &put, incarnation);
     }
 
     /// The same for edits of a module value.
@@ -148,7 +153,7 @@ impl Transaction<'_> {
         index: usize,
         database: DatabaseId,
         edits: &[Effect<'_>],
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         let key = edits.first().and_then(Effect::key).unwrap_or_default();
         let Some(edited) = self.edited_module(database, edits) else {
@@ -160,7 +165,7 @@ impl Transaction<'_> {
             value: &edited.encoded(),
             expire_at: self.find(database, key).and_then(Entry::expire_at),
         };
-        self.merge(index, database, &put, actor);
+        self.merge(index, database, &put, incarnation);
     }
 
     /// Returns the module value that results from effects; `None` unless they edit one.

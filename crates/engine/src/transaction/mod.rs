@@ -31,8 +31,8 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use coterie_disk::wal::LogOffset;
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Version};
-use coterie_store::{Half, Partition, PartitionGuard, Store, View};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Version};
+use coterie_store::{ConsistencyMode, Partition, PartitionGuard, Store, View};
 use smallvec::SmallVec;
 
 use crate::notices::watch::{Notice, Wanted};
@@ -74,7 +74,7 @@ pub struct Transaction<'a> {
     /// Version of the next effect. Effects are numbered consecutively.
     next: Version,
     payload: &'a mut Vec<u8>,
-    /// Length of the payload of earlier neighbours: see [`Transaction::begin_neighbour`].
+    /// Length of the payload of earlier neighbours: see [`Transaction::begin_in_write_group`].
     settled_bytes: usize,
     /// The value of the last effect, if that is a `Put` which the payload has without it.
     large_value: Option<Box<Bytes>>,
@@ -90,12 +90,12 @@ pub struct Transaction<'a> {
     /// Changes to roll back. `None` unless the scope is [`Scope::Keys`] or there are several commands.
     undo: Option<Vec<Undo>>,
     /// Whether the current change has already saved the whole key for a rollback.
-    is_whole_aside: bool,
+    has_whole_undo_image: bool,
     /// Number of lookups that found a key, and of those that did not.
     lookups: (u64, u64),
     counts_lookups: bool,
-    /// Actor that makes the changes; `None` if replicas do not merge them.
-    actor: Option<Actor>,
+    /// Incarnation that makes the changes; `None` if replicas do not merge them.
+    incarnation: Option<Incarnation>,
     /// Filter of the notices to record.
     wanted: Wanted,
     /// Notices so far, in order.
@@ -164,7 +164,7 @@ impl<'a> Transaction<'a> {
         engine: &'a Engine,
         guards: SmallVec<PartitionGuard<'a>, 1>,
         (undo, is_narrow): (Option<Vec<Undo>>, bool),
-        (actor, moment): (Option<Actor>, Moment),
+        (incarnation, moment): (Option<Incarnation>, Moment),
         payload: &'a mut Vec<u8>,
     ) -> Self {
         payload.clear();
@@ -186,10 +186,10 @@ impl<'a> Transaction<'a> {
             room: 0,
             later_bytes: 0,
             undo,
-            is_whole_aside: false,
+            has_whole_undo_image: false,
             lookups: (0, 0),
             counts_lookups: false,
-            actor,
+            incarnation,
             wanted: engine.watch.wanted(),
             notices: Vec::new(),
             expiries: Vec::new(),
@@ -230,7 +230,7 @@ impl<'a> Transaction<'a> {
 
     /// Begins another command on a single key. The changes so far are complete, and share their record with its change.
     #[inline]
-    pub fn begin_neighbour(&mut self) {
+    pub fn begin_in_write_group(&mut self) {
         debug_assert!(self.undo.is_none() && self.large_value.is_none());
         self.settled_bytes = self.payload.len();
         self.lookups = (0, 0);
@@ -310,27 +310,29 @@ impl<'a> Transaction<'a> {
     /// Returns whether a database is kept like the one for which the transaction was begun, so that it can be used, too.
     pub fn has_database(&self, database: DatabaseId) -> bool {
         let mut guards = self.guards.iter();
-        guards.all(|guard| guard.half_of(database) == guard.half())
+        guards.all(|guard| guard.mode_of(database) == guard.mode())
     }
 
     /// Returns whether a database takes writes. Where replicas merge, it does not while that is about to end.
     pub fn takes_writes(&self, database: DatabaseId) -> bool {
         let mut guards = self.guards.iter();
-        guards.all(|guard| guard.half() == Half::Ordered || !guard.closed().contains(database))
+        guards.all(|guard| {
+            guard.mode() == ConsistencyMode::Linearizable || !guard.closed().contains(database)
+        })
     }
 
     /// Returns whether this node may change the locked partitions. Where their changes have one order, only the leader may;
     /// where replicas merge, nobody while that is about to end.
     #[inline(always)]
     pub fn is_led(&self) -> bool {
-        coterie_base::test_hooks::plant!(FollowerWrites, return true);
+        coterie_base::test_hooks::inject_bug!(FollowerWrites, return true);
         !self.any_partition(|guard| !guard.is_led())
-            && (!self.is_replicated() || self.takes_writes(self.moment.database))
+            && (!self.is_eventually_consistent() || self.takes_writes(self.moment.database))
     }
 
     /// Returns the end of the last change of the locked partitions, if this node leads them: what a reply may be based on.
     pub fn last_change(&self) -> Option<LogOffset> {
-        let copies = self.guards.iter().filter_map(|guard| guard.copy());
+        let copies = self.guards.iter().filter_map(|guard| guard.replica());
         copies.map(|copy| copy.position().end).max()
     }
 
@@ -340,19 +342,23 @@ impl<'a> Transaction<'a> {
     }
 
     /// Returns whether the locked partitions are those of a cluster.
-    pub fn is_limited(&self) -> bool {
-        self.is_replicated() || self.guards.iter().any(|guard| guard.is_ordered())
+    pub fn is_clustered(&self) -> bool {
+        self.is_eventually_consistent()
+            || self
+                .guards
+                .iter()
+                .any(|guard| guard.is_linearizable_replica())
     }
 
     /// Returns whether replicas merge the changes. A deletion must then be recorded even if the key is missing here.
-    pub fn is_replicated(&self) -> bool {
-        self.actor.is_some()
+    pub fn is_eventually_consistent(&self) -> bool {
+        self.incarnation.is_some()
     }
 
-    /// Returns the actor that makes the changes, which is part of the positions of new list elements; 0 on a single
+    /// Returns the incarnation that makes the changes, which is part of the positions of new list elements; 0 on a single
     /// node.
-    pub fn actor(&self) -> Actor {
-        self.actor.unwrap_or_default()
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation.unwrap_or_default()
     }
 
     /// Returns all locked partitions (`FLUSHALL`, eviction).
@@ -367,30 +373,33 @@ impl<'a> Transaction<'a> {
 }
 
 /// Shows the half of each partition that has the moment's database, which is only certain once they are locked. Returns the
-/// actor of changes that replicas merge, and the moment as the partitions see it.
+/// incarnation of changes that replicas merge, and the moment as the partitions see it.
 #[inline(always)]
 fn adapt(
     engine: &Engine,
     guards: &mut [PartitionGuard<'_>],
     mut moment: Moment,
-) -> (Option<Actor>, Moment) {
-    let mut actor = None;
-    if engine.store.is_merging() {
+) -> (Option<Incarnation>, Moment) {
+    let mut incarnation = None;
+    if engine.store.has_eventual_databases() {
         for guard in &mut *guards {
-            guard.show(guard.half_of(moment.database));
-            if guard.half() == Half::Merging {
-                // There is no actor as long as the node has not entered its cluster again.
-                actor = Some(engine.store.actor().unwrap_or_default());
+            guard.show(guard.mode_of(moment.database));
+            if guard.mode() == ConsistencyMode::Eventual {
+                // There is no incarnation as long as the node has not entered its cluster again.
+                incarnation = Some(engine.store.incarnation().unwrap_or_default());
             }
         }
     }
     moment.now_ms = engine.held(moment.now_ms);
     let now_ms = moment.now_ms;
-    for guard in guards.iter_mut().filter(|guard| !guard.is_replicated()) {
+    for guard in guards
+        .iter_mut()
+        .filter(|guard| !guard.is_eventually_consistent())
+    {
         moment.now_ms = moment.now_ms.max(engine.time_in(guard, now_ms));
     }
     engine.note_time(moment.now_ms);
-    (actor, moment)
+    (incarnation, moment)
 }
 
 /// Locks partitions in ascending order, each once.

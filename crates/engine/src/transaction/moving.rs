@@ -39,7 +39,7 @@ impl Transaction<'_> {
     /// Returns whether [`Transaction::move_by_value`] may be used for an entry that is in memory.
     pub fn can_move_by_value(&self, to: &[u8]) -> bool {
         // A step may keep its own keys as working copies, so that its rollback could not move them back.
-        !(self.is_replicated() || self.is_tentative && self.covers(to))
+        !(self.is_eventually_consistent() || self.is_tentative && self.covers(to))
     }
 
     /// Moves an existing key within its partition, and logs only the names.
@@ -56,7 +56,7 @@ impl Transaction<'_> {
             key: from.1,
             effects: value.count(),
         };
-        let is_marked = self.is_limited() && self.moves_everywhere(from);
+        let is_marked = self.is_clustered() && self.moves_everywhere(from);
         self.move_entry(
             from,
             to,
@@ -68,7 +68,7 @@ impl Transaction<'_> {
 
     /// Returns whether no in-sync replica has to build the value of such a move beside its source.
     pub fn moves_everywhere(&self, from: Name<'_>) -> bool {
-        !self.is_limited() || !self.is_tentative && self.is_unchanged(from)
+        !self.is_clustered() || !self.is_tentative && self.is_unchanged(from)
     }
 
     /// Returns whether a key is as the transaction has found it.

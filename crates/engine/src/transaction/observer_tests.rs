@@ -141,12 +141,12 @@ impl KeyEncoder for Lines {
 
 /// Returns the numbers that a partition never resets.
 fn counters(partition: &Partition) -> [u64; 3] {
-    let births = DATABASES.map(|database| KEYS.map(|key| partition.births(database, key)));
-    let births: u32 = births.as_flattened().iter().sum();
+    let creations = DATABASES.map(|database| KEYS.map(|key| partition.creations(database, key)));
+    let creations: u32 = creations.as_flattened().iter().sum();
     [
         partition.expired(),
         partition.expired_fields(),
-        births.into(),
+        creations.into(),
     ]
 }
 
@@ -183,7 +183,7 @@ impl Observed {
             fill(&mut store.lock(own), database);
             store.lock(own).subscribe(database, &index);
             for (id, key) in store.ids().flat_map(|id| KEYS.map(|key| (id, key))) {
-                store.lock(id).pin_births(database, key);
+                store.lock(id).pin_creations(database, key);
             }
         }
         let before = Vec::from_iter(store.ids().map(|id| counters(&store.lock(id))));

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use coterie_base::events::EventClasses;
 use coterie_disk::wal::{LogOffset, RecordHeader};
 use coterie_protocol::{DatabaseId, Version};
-use coterie_store::effect::{Effect, Effects, StringEncoding, encode_actor, encode_database};
+use coterie_store::effect::{Effect, Effects, StringEncoding, encode_database, encode_incarnation};
 use coterie_store::partition::tap;
-use coterie_store::{Aside, Expiry, Keyspace};
+use coterie_store::{Expiry, Keyspace, UndoImage};
 use smallvec::SmallVec;
 
 use super::Transaction;
@@ -27,7 +27,7 @@ pub(super) enum Undo {
         guard: usize,
         database: DatabaseId,
         key: SmallVec<u8, 40>,
-        before: Aside,
+        before: UndoImage,
     },
     /// Restores the keys of a database that was cleared in one partition.
     Clear {
@@ -71,7 +71,7 @@ impl Transaction<'_> {
             encoding: StringEncoding::Raw,
             expire_at,
         };
-        if self.is_replicated() || self.is_of_several() || self.has_sections() {
+        if self.is_eventually_consistent() || self.is_of_several() || self.has_sections() {
             return self.apply(database, &put(&value));
         }
         self.apply(database, &put(&[]));
@@ -134,8 +134,8 @@ impl Transaction<'_> {
                     has_sections.then(|| self.engine.timing(guard.next_version(now_ms), now_ms));
                 guard.set_change_time(own.unwrap_or(timing).time_ms);
             }
-            match self.actor {
-                Some(actor) => encode_actor(actor, self.payload),
+            match self.incarnation {
+                Some(incarnation) => encode_incarnation(incarnation, self.payload),
                 None => self.stated_timing(timing).encode(self.payload),
             }
             self.record_database = database;
@@ -236,7 +236,7 @@ impl Transaction<'_> {
             version: self.version,
             partition,
             database: self.record_database,
-            kind: match self.actor {
+            kind: match self.incarnation {
                 Some(_) => COORDINATED,
                 None => EFFECTS,
             },
@@ -263,7 +263,7 @@ impl Transaction<'_> {
         );
         for guard in &mut self.guards[guards] {
             guard.reach_time(self.moment.now_ms);
-            if guard.is_ordered() {
+            if guard.is_linearizable_replica() {
                 let kept = (partition != MANY && large.is_none()).then_some(&self.payload[..]);
                 self.engine.wrote(guard, header, offset, kept);
             }

@@ -1,7 +1,7 @@
 //! Reads the seals of the locked partitions, and applies the effects of another region to them.
 
 use coterie_protocol::DatabaseId;
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::Effect;
 use coterie_store::linearizable::region::{Access, RegionTable};
 
@@ -27,12 +27,12 @@ impl Transaction<'_> {
     }
 
     /// Turns to the linearizable databases before any change, although it was begun for an eventually consistent one.
-    pub fn show_ordered(&mut self) {
+    pub fn show_linearizable(&mut self) {
         debug_assert!(!self.has_changes());
-        self.actor = None;
+        self.incarnation = None;
         let now_ms = self.moment.now_ms;
         for guard in &mut self.guards {
-            guard.show(Half::Ordered);
+            guard.show(ConsistencyMode::Linearizable);
             self.moment.now_ms = self.moment.now_ms.max(self.engine.time_in(guard, now_ms));
         }
     }
@@ -55,7 +55,9 @@ impl Transaction<'_> {
 
     /// Swaps two databases in its only partition.
     pub fn swap_in_partition(&mut self, database: DatabaseId, with: DatabaseId) {
-        debug_assert!(self.guards.len() == 1 && !self.is_replicated() && self.undo.is_none());
+        debug_assert!(
+            self.guards.len() == 1 && !self.is_eventually_consistent() && self.undo.is_none()
+        );
         let effect = Effect::Swap { with };
         let version = self.record(database, &effect);
         // Redis replicas can only swap all partitions at once.

@@ -76,7 +76,10 @@ impl Transaction<'_> {
         command: Request<'_>,
     ) {
         // Partitions are applied apart from each other, and followers would have to read cold values from their disks.
-        if self.is_replicated() || self.guard(key) != self.guard(anchor) || self.may_have_stubs() {
+        if self.is_eventually_consistent()
+            || self.guard(key) != self.guard(anchor)
+            || self.may_have_stubs()
+        {
             return;
         }
         let entry = self.guards[self.guard(key)].find(database, key, self.moment.now_ms);

@@ -1,7 +1,7 @@
 //! Changes of strings in a database that keeps [siblings](coterie_store::value::siblings).
 
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 use coterie_store::Entry;
 use coterie_store::effect::{Effect, Kind, StringEncoding, encode_stamp};
 use coterie_store::value::siblings::field_of;
@@ -21,7 +21,7 @@ impl Transaction<'_> {
     /// Returns whether concurrent writes to a string in the locked partitions are all kept.
     #[inline]
     pub fn keeps_siblings(&self, database: DatabaseId) -> bool {
-        self.is_replicated() && self.engine.keeps_siblings(database)
+        self.is_eventually_consistent() && self.engine.keeps_siblings(database)
     }
 
     /// Returns the stamps of a string's values, newest first.
@@ -55,7 +55,7 @@ impl Transaction<'_> {
         database: DatabaseId,
         replacement: &Replacement<'_>,
     ) -> Option<Stamp> {
-        debug_assert!(self.may_change() && self.is_replicated());
+        debug_assert!(self.may_change() && self.is_eventually_consistent());
         let (key, index) = (replacement.key, self.guard(replacement.key));
         let is_new = self.begin_change(database, key);
         let stamp = self.supersede(index, database, replacement);
@@ -74,7 +74,7 @@ impl Transaction<'_> {
         }
         let index = self.guard(key);
         self.begin_change(database, key);
-        self.merge(index, database, &delete, self.actor());
+        self.merge(index, database, &delete, self.incarnation());
     }
 
     /// Merges a `Put` or `Delete`. If the database keeps siblings, it supersedes only the values that this replica has.
@@ -83,16 +83,16 @@ impl Transaction<'_> {
         index: usize,
         database: DatabaseId,
         effect: &Effect<'_>,
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         if !self.keeps_siblings(database) {
-            return self.merge(index, database, effect, actor);
+            return self.merge(index, database, effect, incarnation);
         }
         let key = effect.key().unwrap_or_default();
         let seen = &self.sibling_stamps(database, key);
         if seen.is_empty() && self.find(database, key).is_some() {
             // It has another type.
-            self.merge(index, database, &Effect::Delete { key }, actor);
+            self.merge(index, database, &Effect::Delete { key }, incarnation);
         }
         let new = match *effect {
             Effect::Put {
@@ -114,7 +114,7 @@ impl Transaction<'_> {
         index: usize,
         database: DatabaseId,
         effect: &Effect<'_>,
-        actor: Actor,
+        incarnation: Incarnation,
     ) {
         let key = effect.key().unwrap_or_default();
         let (old, mut digits) = (self.find(database, key), itoa::Buffer::new());
@@ -132,7 +132,7 @@ impl Transaction<'_> {
             encoding: StringEncoding::of(value),
             expire_at: old.and_then(Entry::expire_at),
         };
-        self.overwrite(index, database, &put, actor);
+        self.overwrite(index, database, &put, incarnation);
     }
 
     fn supersede(
@@ -144,27 +144,32 @@ impl Transaction<'_> {
         if seen.is_empty() && new.is_none() {
             return None;
         }
-        let (kind, actor) = (Kind::Hash, self.actor());
+        let (kind, incarnation) = (Kind::Hash, self.incarnation());
         let here = self.sibling_stamps(database, key);
         let unknown = seen.iter().filter(|stamp| !here.contains(stamp));
         self.advance_past(database, unknown.map(|stamp| stamp.version).max());
         self.convert_string(index, database, key, seen);
         let did_expire = (self.find(database, key)).is_some_and(|it| it.expire_at().is_some());
         let written = new.map(|(value, at)| {
-            self.begin_anew(index, database, key, true, actor);
-            let stamp = Stamp::new(self.next, actor);
+            self.begin_anew(index, database, key, true, incarnation);
+            let stamp = Stamp::new(self.next, incarnation);
             self.add_sibling(index, database, key, (stamp, value));
-            self.merge(index, database, &Effect::ExpireAt { key, at }, actor);
+            self.merge(index, database, &Effect::ExpireAt { key, at }, incarnation);
             stamp
         });
         for stamp in seen {
             let element = &field_of(*stamp);
             let delete = Effect::ElementDelete { kind, key, element };
-            self.merge(index, database, &delete, actor);
+            self.merge(index, database, &delete, incarnation);
         }
         if did_expire && new.is_none() && self.find(database, key).is_none() {
             // A collection that is created at this key would inherit the expiry.
-            self.merge(index, database, &Effect::ExpireAt { key, at: None }, actor);
+            self.merge(
+                index,
+                database,
+                &Effect::ExpireAt { key, at: None },
+                incarnation,
+            );
         }
         written
     }
@@ -175,7 +180,7 @@ impl Transaction<'_> {
         self.begin_record(database);
         if let Some(version) = version.filter(|version| *version >= self.next) {
             self.next = version.successor();
-            encode_stamp(Stamp::new(self.next, self.actor()), self.payload);
+            encode_stamp(Stamp::new(self.next, self.incarnation()), self.payload);
         }
     }
 
@@ -193,7 +198,12 @@ impl Transaction<'_> {
         };
         self.add_sibling(index, database, key, (stamp, &value));
         if at.is_some() {
-            self.merge(index, database, &Effect::ExpireAt { key, at }, self.actor());
+            self.merge(
+                index,
+                database,
+                &Effect::ExpireAt { key, at },
+                self.incarnation(),
+            );
         }
     }
 
@@ -210,6 +220,6 @@ impl Transaction<'_> {
             element: &field_of(stamp),
             value,
         };
-        self.merge(index, database, &set, self.actor());
+        self.merge(index, database, &set, self.incarnation());
     }
 }

@@ -174,7 +174,7 @@ impl Transaction<'_> {
 
     /// Keeps keys from expiring before the commit that would prolong their lives (X7).
     pub fn postpone_expiries(&mut self, intent: &mut Intent) {
-        coterie_base::test_hooks::plant!(ExpiresWhilePrepared, return);
+        coterie_base::test_hooks::inject_bug!(ExpiresWhilePrepared, return);
         for (key, databases) in &mut intent.changes {
             for (&database, staged) in databases.iter_mut().filter(|(_, it)| !it.replaces) {
                 let (before, at) = (

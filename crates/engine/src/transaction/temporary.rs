@@ -54,7 +54,7 @@ impl<'p> Deletions<'p> {
 impl Transaction<'_> {
     /// Returns whether the record may lack values that replicas don't need.
     pub fn may_omit_values(&self) -> bool {
-        !self.is_replicated()
+        !self.is_eventually_consistent()
             // A field may expire before a staged change of it is committed.
             && !self.is_tentative
             // Watchers get every value, such as a message in an outbox that is deleted at once.

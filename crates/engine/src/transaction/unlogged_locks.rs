@@ -33,7 +33,7 @@ impl Engine {
     /// Returns the partitions that may have an active intent, in ascending order. The intents that the others have had are
     /// dropped, or logged before the returned offset.
     pub fn with_active_intents(&self) -> (Vec<PartitionId>, LogOffset) {
-        coterie_base::test_hooks::plant!(ReadsPastActiveIntents, return Default::default());
+        coterie_base::test_hooks::inject_bug!(ReadsPastActiveIntents, return Default::default());
         let locks = &self.unlogged_locks;
         let has_one = |id: &PartitionId| {
             let may_exist = &locks.may_exist[id.index()];

@@ -30,7 +30,7 @@ pub(super) fn check(
 ) -> Result<Option<Delay>, CommandError> {
     let (origin, flags) = (&session.origin, multi::flags(session, spec));
     let runs_commands = flags.contains(Flags::CALLS_FUNCTION)
-        || matches!(spec.handler, Handler::Script(_) | Handler::Unit(_));
+        || matches!(spec.handler, Handler::Script(_) | Handler::Transaction(_));
     // The client's node has checked the user, but functions and aliases are looked up where they are used.
     let looks_up = origin.forwarded && runs_commands && !flags.contains(Flags::TWO_PHASE);
     if origin.internal && !looks_up || origin.is_link || node.is_removed() {

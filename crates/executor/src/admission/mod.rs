@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use coterie_config::acl::Denied;
 use coterie_disk::wal::NoRoom;
 use coterie_lua::functions::FunctionFlags;
-use coterie_protocol::internal::unit::Unit;
+use coterie_protocol::internal::transaction::TransactionRequest;
 use coterie_protocol::{OwnedRequest, Request};
 
 use crate::CommandError;
@@ -96,7 +96,7 @@ pub fn admit(
 /// Returns whether a request may add to a record of this many bytes, under its lock. Nothing is logged or evicted. If it repeats
 /// the command of the previous request, only its arguments need a check.
 #[inline(always)]
-pub(crate) fn admits_neighbour(
+pub(crate) fn admits_to_write_group(
     cx: &Context<'_>,
     call @ (command, request): Found<'_>,
     repeats: bool,
@@ -175,7 +175,7 @@ fn check(
     Ok(())
 }
 
-/// Returns whether a script has declared that it only reads, or a unit consists of reads. Their flags say that they may write.
+/// Returns whether a script has declared that it only reads, or a transaction consists of reads. Their flags say that they may write.
 #[cold]
 fn only_reads(node: &Node, spec: &CommandSpec, request: Request<'_>) -> bool {
     if let Some(declares) = spec.declares {
@@ -190,6 +190,7 @@ fn only_reads(node: &Node, spec: &CommandSpec, request: Request<'_>) -> bool {
         );
         request.name() == multi::WATCHED || spec.is_ok_and(|it| !it.flags.may_write())
     };
-    multi::is_unit(spec)
-        && Unit::decode(request.arg(1)).is_ok_and(|it| it.requests.iter().all(is_read))
+    multi::is_transaction(spec)
+        && TransactionRequest::decode(request.arg(1))
+            .is_ok_and(|it| it.requests.iter().all(is_read))
 }

@@ -142,8 +142,12 @@ pub fn admit_again(
 /// and the request is a script or a transaction that may contain one. All other commands are checked on this node
 /// alone.
 pub(crate) fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u8> {
-    let is_script =
-        |command: &Command| matches!(command.spec.handler, Handler::Script(_) | Handler::Unit(_));
+    let is_script = |command: &Command| {
+        matches!(
+            command.spec.handler,
+            Handler::Script(_) | Handler::Transaction(_)
+        )
+    };
     match &session.origin.user {
         Some(account)
             if !account.is_unrestricted() && table::lookup(request).is_ok_and(is_script) =>

@@ -22,7 +22,7 @@ const DETACHED: &str = "CLUSTERDOWN This member of a cluster was started without
 /// Checks a command with these flags.
 #[inline(always)]
 pub(super) fn check(node: &Node, origin: &Origin, flags: Flags, source: Source) -> CommandResult {
-    let refusal = match (origin.is_link, node.following.is_on()) {
+    let refusal = match (origin.is_link, node.inbound.is_on()) {
         (false, false) => {
             (node.is_detached.load(Relaxed) && flags.contains(Flags::WRITE)).then_some(DETACHED)
         }
@@ -34,7 +34,7 @@ pub(super) fn check(node: &Node, origin: &Origin, flags: Flags, source: Source) 
         }
         (false, true) => refusal(node, flags),
         (true, _) => {
-            let is_over = now_ns() >= node.following.lease_ns.load(Relaxed);
+            let is_over = now_ns() >= node.inbound.lease_ns.load(Relaxed);
             (is_over && source.is_new() && flags.contains(Flags::WRITE)).then_some(NO_LEASE)
         }
     };
@@ -48,5 +48,5 @@ fn refusal(node: &Node, flags: Flags) -> Option<&'static str> {
     // Redis marks in this way what hands out all data, such as `SAVE` and `PSYNC`.
     let reads_all = flags.contains(Flags::NO_ASYNC_LOADING) && !flags.contains(Flags::STALE);
     let reads = reads_all || flags.contains(Flags::READONLY);
-    (reads && node.following.is_loading()).then_some(LOADING)
+    (reads && node.inbound.is_loading()).then_some(LOADING)
 }

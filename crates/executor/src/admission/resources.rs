@@ -35,7 +35,7 @@ pub(crate) fn check_resources(
         let needs_memory = || {
             multi::flags(session, spec).contains(Flags::DENYOOM)
                 || calls_for_memory(node, spec, request)
-                || session.origin.is_link && is_growing_unit(request)
+                || session.origin.is_link && is_growing_transaction(request)
         };
         if evicted.is_err() && needs_memory() {
             return Err(OUT_OF_MEMORY);
@@ -143,11 +143,14 @@ pub fn script_needs_memory(declared: Option<FunctionFlags>) -> bool {
 }
 
 /// Returns whether a request is a transaction with a command that needs memory. A client's is checked at its `EXEC`.
-fn is_growing_unit(request: Request<'_>) -> bool {
+fn is_growing_transaction(request: Request<'_>) -> bool {
     let grows = |it: OwnedRequest| {
         table::find(it.request()).is_ok_and(|it| it.spec.flags.contains(Flags::DENYOOM))
     };
-    (multi::commands_of_unit(request).into_iter().flatten()).any(grows)
+    (multi::commands_of_transaction(request)
+        .into_iter()
+        .flatten())
+    .any(grows)
 }
 
 /// Returns whether a request calls a script or function that is refused when memory is over its limit.

@@ -5,7 +5,7 @@ use coterie_engine::transaction::long_commands::{End, Needs};
 use coterie_protocol::PartitionId;
 
 use crate::CommandError;
-use crate::call::offload_policy::Haste;
+use crate::call::offload_policy::OffloadPolicy;
 use crate::delay::Delay;
 use crate::node::Node;
 use crate::session::Session;
@@ -48,12 +48,12 @@ impl Held {
     pub(crate) fn lock<'n>(
         &mut self,
         node: &'n Node,
-        haste: &Haste,
+        offload_policy: &OffloadPolicy,
         named: &Named<'_>,
     ) -> Result<Option<Beside<'n>>, CommandError> {
         let (keys, writes) = (named.keys.as_deref(), named.writes);
         let beside = keys.and_then(|keys| node.engine.lock_beside(keys, &self.partitions, writes));
-        if !matches!(haste, Haste::Shared) {
+        if !matches!(offload_policy, OffloadPolicy::Shared) {
             return Ok(beside);
         }
         // A change of such a key would have this thread serve a client, who may need a key of the long command.
@@ -73,7 +73,7 @@ impl Held {
     pub fn wait(self, session: &mut Session) -> Delay {
         // One long command after the other would starve it. Aside, it has its place at the lock.
         if session.request.has_given_way {
-            return Delay::Aside(None);
+            return Delay::Offload(None);
         }
         session.request.has_given_way = self.end.is_final();
         Delay::Behind(self.end)

@@ -5,9 +5,9 @@ pub mod held;
 use std::sync::Arc;
 
 use coterie_config::Config;
+use coterie_consensus::Term;
 use coterie_engine::Moment;
 use coterie_engine::transaction::long_commands::Running;
-use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
 use coterie_replication::linearizable::ReadIndex;
 use coterie_replication::{EpochGuard, ReadKey, Routes};

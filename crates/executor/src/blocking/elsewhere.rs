@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
-use coterie_protocol::{Actor, Epoch};
+use coterie_protocol::{Epoch, Incarnation};
 use coterie_replication::{Operation, Peer};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::sleep;
 
 use super::park::Parked;
@@ -40,7 +40,7 @@ struct Place<'p> {
     parked: &'p Parked,
     peer: &'p Arc<Peer>,
     /// The leader, if the peer only passes requests on to it.
-    beyond: Option<Actor>,
+    beyond: Option<Incarnation>,
     epoch: Epoch,
     /// Number of the place; 0 for none.
     id: u64,
@@ -149,12 +149,13 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
 }
 
 /// Returns the leader that executes the request, if it is not the peer.
-fn leader_beyond(parked: &Parked, peer: &Peer) -> Option<Actor> {
+fn leader_beyond(parked: &Parked, peer: &Peer) -> Option<Incarnation> {
     let replication = parked.node.replication()?;
     let partition = partition_of(&parked.node, &parked.request())?;
-    let is_ordered = replication.half_of(partition, parked.origin.database) == Half::Ordered;
-    (is_ordered && !replication.is_leader(partition, peer))
-        .then(|| replication.ordered.leaders.term(partition).leader())
+    let is_linearizable_replica =
+        replication.mode_of(partition, parked.origin.database) == ConsistencyMode::Linearizable;
+    (is_linearizable_replica && !replication.is_leader(partition, peer))
+        .then(|| replication.linearizable.leaders.term(partition).leader())
 }
 
 /// Result of sending the request to another node.

@@ -6,7 +6,7 @@
 //! errors that no command returns: `-PARKED number milliseconds` (0 for no limit), `-TURN`, `-PATIENCE`, `-GONE`.
 //! `-PARKED` may go on with `index=word` for each argument that was spelled out, which earlier versions ignore.
 //!
-//! A node that can't reach the leader sends these through another one (R15), behind `PASS` and the leader's actor.
+//! A node that can't reach the leader sends these through another one (R15), behind `PASS` and the leader's incarnation.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -249,6 +249,7 @@ async fn keep(places: Arc<Places>, id: u64, mut left: oneshot::Receiver<()>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::waiting::message::Verb;
 
     #[test]
     fn what_is_sent_is_read() {

@@ -26,7 +26,7 @@ use crate::reply::{encoded, error, limit};
 use crate::session::Session;
 use crate::spec::{CommandSpec, Flags};
 use crate::{CommandError, CommandResult};
-use offload_policy::Haste;
+use offload_policy::OffloadPolicy;
 use size::{UNCHECKED_BYTES, check_growth, record_bytes};
 use wait::Patience;
 
@@ -67,7 +67,7 @@ pub struct Call<'c, 'x> {
     /// Whether the command may block for data, or already has.
     pub patience: Patience<'c>,
     /// Asked before work that may take long.
-    pub haste: &'c Haste,
+    pub offload_policy: &'c OffloadPolicy,
     /// Settings and counters of the server. The engine is locked, so no further transaction may begin on it.
     pub node: &'c Node,
 }
@@ -125,7 +125,7 @@ impl Call<'_, '_> {
     /// Returns whether the database keeps siblings. Fails while this partition has yet to follow that policy.
     pub fn keeps_siblings(&self) -> Result<bool, CommandError> {
         match self.node.keeps_siblings(self.database) {
-            true if !self.transaction.is_replicated() => Err(CommandError::line(
+            true if !self.transaction.is_eventually_consistent() => Err(CommandError::line(
                 "TRYAGAIN The database is still becoming eventually consistent",
             )),
             keeps => Ok(keeps),
@@ -141,7 +141,7 @@ impl Call<'_, '_> {
     /// Returns an upper bound of the bytes that the effects on one key take in the log.
     pub fn bytes_in_log(&self, effects: &[Effect<'_>]) -> usize {
         let mut bytes = effects.iter().map(bytes_max).sum::<usize>();
-        if self.transaction.is_replicated() {
+        if self.transaction.is_eventually_consistent() {
             bytes += self.transaction.edited_bytes(self.database, effects);
         }
         bytes
@@ -167,7 +167,8 @@ impl Call<'_, '_> {
         self.transaction.expect_reply_bytes(self.reply.len());
         let bytes = bytes + self.transaction.reply_room(self.reply.len());
         let mut reserved = self.transaction.reserve(bytes);
-        if let (Err(NoRoom::Preparing), Haste::Aside(_)) = (&reserved, self.haste)
+        if let (Err(NoRoom::Preparing), OffloadPolicy::Offloaded(_)) =
+            (&reserved, self.offload_policy)
             && bytes >= COSTLY_BYTES
         {
             self.node.announce(bytes);
@@ -181,7 +182,7 @@ impl Call<'_, '_> {
     #[inline]
     pub fn edit(&mut self, effect: &Effect<'_>) -> CommandResult {
         self.allow_edit(effect)?;
-        if self.transaction.is_replicated() {
+        if self.transaction.is_eventually_consistent() {
             self.reserve(std::slice::from_ref(effect), 0)?;
         }
         self.transaction.apply(self.database, effect);
@@ -191,7 +192,7 @@ impl Call<'_, '_> {
     /// Fails if the database could lose a part of a module value in a merge (K6).
     #[inline]
     pub fn allow_type(&self, tag: Tag) -> CommandResult {
-        if self.transaction.is_replicated()
+        if self.transaction.is_eventually_consistent()
             && !tag.data_type().is_some_and(|it| it.may_be_eventual())
         {
             return Err(CommandError::line(
@@ -221,14 +222,14 @@ impl Call<'_, '_> {
         if let Effect::Splice { key, offset, bytes } | Effect::PutPadded { key, offset, bytes } =
             *effect
             && let end = offset as usize + bytes.len()
-            && let Err(long) = self.haste.allow_bytes(end)
+            && let Err(long) = self.offload_policy.allow_bytes(end)
             && self
                 .transaction
                 .find(self.database, key)
                 .is_none_or(|entry| {
                     end >= entry.allocated_bytes()
                         || self
-                            .haste
+                            .offload_policy
                             .allow_bytes(end.saturating_sub(entry.value().len()))
                             .is_err()
                 })

@@ -14,22 +14,22 @@ pub(crate) const BYTES_MAX: usize = 1 << 20;
 
 /// Whether a request may take its time on the thread where it is.
 #[derive(Default)]
-pub enum Haste {
+pub enum OffloadPolicy {
     /// It may: its caller can't move it.
     #[default]
-    None,
+    Never,
     /// Other clients share the thread.
     Shared,
     /// It has a thread of its own. Its arguments may lie in these bytes, which a value can keep.
-    Aside(Bytes),
+    Offloaded(Bytes),
 }
 
-impl Haste {
-    /// Returns [`Haste::Shared`] if there are threads to move to: not in a simulation, nor outside a tokio runtime.
-    pub fn offloading() -> Haste {
+impl OffloadPolicy {
+    /// Returns [`OffloadPolicy::Shared`] if there are threads to move to: not in a simulation, nor outside a tokio runtime.
+    pub fn offloading() -> OffloadPolicy {
         match has_threads() && Handle::try_current().is_ok() {
-            true => Haste::Shared,
-            false => Haste::None,
+            true => OffloadPolicy::Shared,
+            false => OffloadPolicy::Never,
         }
     }
 
@@ -79,7 +79,7 @@ impl Haste {
     #[inline]
     fn allow(&self, is_short: bool) -> CommandResult {
         match self {
-            Haste::Shared if !is_short => Err(CommandError::TakesLong),
+            OffloadPolicy::Shared if !is_short => Err(CommandError::TakesLong),
             _ => Ok(()),
         }
     }
@@ -87,7 +87,7 @@ impl Haste {
     /// Returns an argument without copying it, if it is long and nearly all of its request.
     #[inline]
     pub fn shared(&self, argument: &[u8]) -> Option<Bytes> {
-        let Haste::Aside(request) = self else {
+        let OffloadPolicy::Offloaded(request) = self else {
             return None;
         };
         let is_most = argument.len() > BYTES_MAX.max(request.len() - request.len() / 64);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::internal::batch::Head;
 use coterie_replication::peers::lacking::Partitions;
 use coterie_replication::{Operation, Peer};

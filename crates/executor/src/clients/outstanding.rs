@@ -11,12 +11,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::CallError;
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::transaction::loads::Loads;
-use coterie_order::Term;
 use coterie_protocol::{OwnedRequest, PartitionId, RequestList, RequestPlace};
 use coterie_replication::{Barrier, EpochGuard, Local, Operation, Peer, ReadKey};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -158,7 +158,7 @@ pub struct Forward {
     /// Keys that it concerns.
     pub subject: Subject,
     /// How the database is kept there.
-    pub half: Half,
+    pub mode: ConsistencyMode,
     /// Whether it may write.
     pub writes: bool,
     /// Node that executes it.

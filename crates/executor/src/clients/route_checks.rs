@@ -57,7 +57,7 @@ impl RouteSampler {
             let peers = &replication.peers;
             let new = RouteSampler {
                 routes: Arc::downgrade(&replication.routes()),
-                leader_changes: replication.ordered.leaders.changes(),
+                leader_changes: replication.linearizable.leaders.changes(),
                 peers: (peers.connected(NodeSet::MAX), peers.in_reach(NodeSet::MAX)),
                 changed_at: Some(Instant::now()),
             };

@@ -34,7 +34,7 @@ pub fn leads(node: &Node, view: &ClusterView) -> Vec<Lead> {
 }
 
 fn among_others(replication: &Replication, view: &ClusterView, partition: PartitionId) -> Lead {
-    let leaders = &replication.ordered.leaders;
+    let leaders = &replication.linearizable.leaders;
     let term = leaders.term(partition);
     let leader = match replication.leader(partition) {
         Leader::Own(_) => Some(view.own),

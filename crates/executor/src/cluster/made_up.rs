@@ -21,7 +21,7 @@ pub fn view(nodes: usize, partitions: usize) -> ClusterView {
         internal: SocketAddr::from(([10, 0, 0, number as u8], 17000)),
         zone: format!("zone-{}", number % 3),
         weight: 100,
-        actor: Actor(number as u16),
+        incarnation: Incarnation(number as u16),
         state: MemberState::Normal,
     };
     let placement = |partition: usize| {
@@ -49,7 +49,7 @@ pub fn view(nodes: usize, partitions: usize) -> ClusterView {
             placements: (0..partitions).map(placement).collect(),
             policies: BTreeMap::new(),
             default_policy: Policy::default(),
-            last_actor: Actor(nodes as u16),
+            last_incarnation: Incarnation(nodes as u16),
             common: Arc::default(),
         }),
         peers: (2..=nodes).map(|number| (id(number), up)).collect(),

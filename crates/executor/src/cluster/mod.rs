@@ -24,9 +24,11 @@ use coterie_cluster::topology::{
     Amendment, Member, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Topology, Wait,
 };
 use coterie_config::Config;
-use coterie_config::doors::Door;
+use coterie_config::listen::ListenAddress;
 use coterie_disk::wal::{Log, LogOffset, NoRoom};
-use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId, Partitions};
+use coterie_protocol::{
+    ClusterId, DatabaseId, Epoch, Incarnation, NodeId, PartitionId, Partitions,
+};
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -251,7 +253,7 @@ impl ClusterView {
             placements: vec![alone; partitions],
             policies: BTreeMap::new(),
             default_policy: configured_policy(&config),
-            last_actor: Actor::default(),
+            last_incarnation: Incarnation::default(),
             common: Arc::default(),
         };
         ClusterView {
@@ -416,7 +418,7 @@ pub fn own_member(config: &Config, port: u16) -> Member {
         ),
         zone: config.zone.clone(),
         weight: config.weight,
-        actor: Actor::default(),
+        incarnation: Incarnation::default(),
         state: MemberState::Normal,
     }
 }
@@ -432,8 +434,10 @@ pub fn internal_port(config: &Config, port: u16) -> Option<u16> {
 /// Returns the bound address that is most useful to others: the first that is not a loopback address.
 fn bound_ip(bind: &[String]) -> IpAddr {
     let address = |word: &String| {
-        let door = Door::read(word, 0);
-        door.map_or(Ipv4Addr::UNSPECIFIED.into(), |door| door.address.ip())
+        let listen_address = ListenAddress::read(word, 0);
+        listen_address.map_or(Ipv4Addr::UNSPECIFIED.into(), |listen_address| {
+            listen_address.address.ip()
+        })
     };
     let mut addresses = bind.iter().map(address);
     let Some(first) = addresses.next() else {

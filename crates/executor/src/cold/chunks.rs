@@ -1,9 +1,9 @@
 //! Loads the cold chunks of module values.
 
-use coterie_store::ColdShelf;
+use coterie_store::ColdPage;
 use coterie_store::value::module::Chunk;
 
-use super::shelves::Loader;
+use super::pages::Loader;
 use crate::CommandResult;
 use crate::node::Node;
 
@@ -11,7 +11,7 @@ impl Loader<'_> {
     /// Makes the bytes of chunks readable for as long as their value is locked or held.
     pub fn load_chunks<'c>(self, chunks: impl Iterator<Item = &'c Chunk>) -> CommandResult {
         let mut missing = chunks
-            .filter_map(ColdShelf::of)
+            .filter_map(ColdPage::of)
             .filter(|it| !it.is_loaded())
             .peekable();
         if missing.peek().is_some() {

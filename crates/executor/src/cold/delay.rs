@@ -12,7 +12,7 @@ use crate::delay::Delay;
 use crate::node::Node;
 use crate::offload::needs;
 use crate::session::Session;
-use crate::{CommandError, CommandResult, CommandSpec, Haste};
+use crate::{CommandError, CommandResult, CommandSpec, OffloadPolicy};
 
 /// Number of loads after which a request reads under its locks. It may follow a chain of keys, or race with writers.
 const LOADS_MAX: u8 = 3;
@@ -29,8 +29,8 @@ pub(crate) fn after_miss(
     missing: &Missing,
 ) -> Delay {
     let loads = &mut session.outstanding.loads;
-    let is_short = match session.haste {
-        Haste::None => loads.request.misses < LOADS_IN_PLACE_MAX,
+    let is_short = match session.offload_policy {
+        OffloadPolicy::Never => loads.request.misses < LOADS_IN_PLACE_MAX,
         _ => loads.request.misses < LOADS_MAX && missing.bytes <= LOAD_BYTES_MAX,
     };
     // A failed read is repeated under the locks, where its error becomes the reply of the right command.
@@ -41,9 +41,9 @@ pub(crate) fn after_miss(
         let tier = node.engine.tiering().tier().clone();
         return Delay::Behind(End::of_load(loads.begin(tier, missing.clone())));
     }
-    match session.haste {
-        Haste::None => Delay::EarlierReplies,
-        _ => Delay::Aside(Some(needs(node, session, spec, request))),
+    match session.offload_policy {
+        OffloadPolicy::Never => Delay::EarlierReplies,
+        _ => Delay::Offload(Some(needs(node, session, spec, request))),
     }
 }
 
@@ -80,7 +80,8 @@ impl Session {
     /// Returns whether the current attempt may wait for the disk.
     #[inline(always)]
     pub fn reads_under_locks(&self) -> bool {
-        self.outstanding.loads.request.reads_under_locks && !matches!(self.haste, Haste::Shared)
+        self.outstanding.loads.request.reads_under_locks
+            && !matches!(self.offload_policy, OffloadPolicy::Shared)
     }
 }
 

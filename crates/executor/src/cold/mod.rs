@@ -6,7 +6,7 @@
 pub(crate) mod ahead;
 pub mod chunks;
 pub mod delay;
-pub mod shelves;
+pub mod pages;
 mod streams;
 
 use coterie_disk::tier::{Loaded, ReadError};
@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 use crate::node::Node;
 use crate::reply::error_line;
 use crate::spec::key_access::{accesses, flags};
-use crate::{Call, CommandError, CommandResult, CommandSpec, Flags, Haste, KeyFlags, Wait};
+use crate::{Call, CommandError, CommandResult, CommandSpec, Flags, KeyFlags, OffloadPolicy, Wait};
 
 /// Size of the values that one command may load however low `maxmemory` is.
 const COMMAND_BYTES_MIN: usize = 64 << 20;
@@ -64,7 +64,7 @@ pub(crate) fn for_each_value<'r>(
 pub(crate) fn load_declared(
     node: &Node,
     transaction: &mut Transaction<'_>,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     database: DatabaseId,
     (spec, request): (&CommandSpec, Request<'_>),
 ) -> CommandResult {
@@ -77,13 +77,13 @@ pub(crate) fn load_declared(
         Some(entry) if entry.is_cold() => stubs.push(key),
         // The spiller can't unload them while a script holds the key.
         Some(entry)
-            if entry.has_cold_shelves()
+            if entry.has_cold_pages()
                 && node
                     .engine
                     .tiering()
                     .has_loaded_too_much(node.engine.store()) =>
         {
-            transaction.unload_shelves(database, key)
+            transaction.unload_pages(database, key)
         }
         Some(_) => transaction.count_hit(),
         None => {}
@@ -93,7 +93,7 @@ pub(crate) fn load_declared(
     }
     stubs.sort_unstable();
     stubs.dedup();
-    load_values(node, transaction, haste, database, &stubs)
+    load_values(node, transaction, offload_policy, database, &stubs)
 }
 
 /// Loads the values of distinct keys, before anything is changed.
@@ -103,7 +103,7 @@ pub(crate) fn load_declared(
 pub fn load_values(
     node: &Node,
     transaction: &mut Transaction<'_>,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     database: DatabaseId,
     keys: &[&[u8]],
 ) -> CommandResult {
@@ -121,7 +121,7 @@ pub fn load_values(
     }
     let bytes = missing.bytes;
     let mut pins = fetch(node, transaction, missing)?.into_iter();
-    haste.allow_bytes(bytes)?;
+    offload_policy.allow_bytes(bytes)?;
     transaction.count_loaded(bytes);
     for key in keys {
         // Dropped one by one, so that the values are not in memory twice.
@@ -167,7 +167,7 @@ fn check_size(node: &Node, bytes: usize) -> CommandResult {
 
 /// Returns whether a reply refuses a command for the size of its cold values. Unlike other `OOM`s, spilling does not end it.
 pub fn is_too_large(reply: &[u8]) -> bool {
-    let errors = [TOO_MUCH, shelves::TOO_LONG];
+    let errors = [TOO_MUCH, pages::TOO_LONG];
     error_line(reply).is_some_and(|line| errors.iter().any(|it| line.starts_with(&it.to_line())))
 }
 
@@ -201,6 +201,12 @@ pub fn unreadable(key: &[u8], error: ColdError) -> CommandError {
 impl Call<'_, '_> {
     /// Loads the values of distinct keys that the command does not declare, before anything is changed.
     pub fn load_values(&mut self, database: DatabaseId, keys: &[&[u8]]) -> CommandResult {
-        load_values(self.node, self.transaction, self.haste, database, keys)
+        load_values(
+            self.node,
+            self.transaction,
+            self.offload_policy,
+            database,
+            keys,
+        )
     }
 }

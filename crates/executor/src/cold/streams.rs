@@ -1,10 +1,10 @@
-//! Lookups in a stream that first load the cold shelves that they need.
+//! Lookups in a stream that first load the cold pages that they need.
 
 use std::ops::{Bound, Range};
 
-use coterie_store::{Fields, Shelved, StreamId, StreamMark, StreamView};
+use coterie_store::{Fields, Paged, StreamId, StreamMark, StreamView};
 
-use crate::cold::shelves::Loader;
+use crate::cold::pages::Loader;
 use crate::{CommandError, CommandResult};
 
 impl Loader<'_> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_protocol::{Request, frame};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use crate::call::size::request_bytes;
@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::reply::limit::{self, Budget};
 use crate::reply::{Edit, error, error_line};
 use crate::session::Origin;
-use crate::session::multi::is_unit_request;
+use crate::session::multi::is_transaction_request;
 use crate::statistics::count_forwarded_errors;
 use crate::statistics::load::{is_large_reply, note_relayed};
 use crate::working_memory;
@@ -34,7 +34,7 @@ fn may_have_errors(reply: &[u8]) -> bool {
 fn note_errors(node: &Node, origin: &Origin, request: Request<'_>, reply: &[u8]) {
     count_forwarded_errors(node, origin, request, reply);
     if !origin.internal
-        && is_unit_request(request)
+        && is_transaction_request(request)
         && frame::elements(reply).is_some_and(|all| all.contains(&limit::TOO_LARGE))
     {
         limit::enforce(node, &origin.client);
@@ -264,9 +264,11 @@ async fn complete_single(
     forward: &mut Forward,
     deadline: &mut Instant,
 ) -> Vec<u8> {
-    let reply = match forward.half {
-        Half::Ordered => linearizable::complete(node, origin, forward, deadline).await,
-        Half::Merging => eventual::complete(node, origin, forward, *deadline).await,
+    let reply = match forward.mode {
+        ConsistencyMode::Linearizable => {
+            linearizable::complete(node, origin, forward, deadline).await
+        }
+        ConsistencyMode::Eventual => eventual::complete(node, origin, forward, *deadline).await,
     };
     let request = forward.request.request();
     note_relayed((node, &node.config.load()), origin, request, reply.len());

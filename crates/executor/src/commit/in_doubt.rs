@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_order::NodeSet;
+use coterie_consensus::NodeSet;
 use coterie_protocol::{Frame, OwnedRequest, Request};
 use coterie_replication::linearizable::term_ends::Fate;
 use coterie_replication::{Condition, Replication};
@@ -114,7 +114,7 @@ async fn fates(replication: &Replication, all: &[Led]) -> Vec<Option<Fate>> {
 
 /// Returns whether the term of a change is over, and this node reaches the replicas that elect the next leader.
 fn expects_successor(replication: &Replication, led: &Led) -> bool {
-    let (leaders, routes) = (&replication.ordered.leaders, replication.routes());
+    let (leaders, routes) = (&replication.linearizable.leaders, replication.routes());
     let in_reach = replication.peers.in_reach(NodeSet::MAX);
     !(leaders.term(led.partition) == led.term && leaders.is_ready(led.partition))
         && routes.route(led.partition).sets().have_majority(in_reach)
@@ -172,7 +172,7 @@ async fn repeat(
     // Nobody would notice that its client has left, so it must not wait for data.
     let blocks = may_block(spec, request);
     if blocks {
-        owned = multi::unit_of(command, owned);
+        owned = multi::transaction_request(command, owned);
     }
     let reply = execute_again(node, origin, (&owned, None), *deadline).await;
     if reply.is_final() {
@@ -193,9 +193,9 @@ fn may_block(spec: &CommandSpec, request: Request<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use coterie_consensus::Term;
     use coterie_disk::wal::LogOffset;
-    use coterie_order::Term;
-    use coterie_protocol::{Actor, PartitionId};
+    use coterie_protocol::{Incarnation, PartitionId};
 
     use super::Verdict::{Overtaken, Stands, Unknown, Void};
     use super::*;
@@ -218,14 +218,20 @@ mod tests {
     #[test]
     fn a_group_repeats_the_reads_behind_a_discarded_write() {
         let pipeline = [(0, true, KEPT), (1, true, LOST), (2, false, KEPT)];
-        let (grouped, apart) = (Term::ZERO.next_grouped(Actor(1)), Term::ZERO.next(Actor(1)));
+        let (grouped, apart) = (
+            Term::ZERO.next_grouped(Incarnation(1)),
+            Term::ZERO.next(Incarnation(1)),
+        );
         assert_eq!(decide(grouped, &pipeline), [Stands, Void, Void]);
         assert_eq!(decide(apart, &pipeline), [Stands, Void, Stands]);
     }
 
     #[test]
     fn no_write_is_repeated_behind_one_that_may_have_taken_effect() {
-        let (grouped, apart) = (Term::ZERO.next_grouped(Actor(1)), Term::ZERO.next(Actor(1)));
+        let (grouped, apart) = (
+            Term::ZERO.next_grouped(Incarnation(1)),
+            Term::ZERO.next(Incarnation(1)),
+        );
         let pipeline = [(0, true, LOST), (1, true, LOST), (1, true, None)];
         assert_eq!(decide(grouped, &pipeline), [Overtaken, Overtaken, Unknown]);
         assert_eq!(decide(apart, &pipeline), [Void, Overtaken, Unknown]);

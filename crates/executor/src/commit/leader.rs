@@ -15,7 +15,7 @@ use crate::session::Origin;
 pub fn is_committed(replication: &Replication, outstanding: &Outstanding) -> bool {
     let is_settled = |led: &Led| {
         replication
-            .ordered
+            .linearizable
             .leaders
             .is_settled(led.partition, led.term, led.end)
     };
@@ -29,10 +29,11 @@ pub fn is_committed(replication: &Replication, outstanding: &Outstanding) -> boo
 pub(crate) async fn are_settled(replication: &Replication, all: &[Led], deadline: Instant) -> bool {
     for led in all {
         let change = (led.partition, led.term, led.end);
-        let is_known = replication
-            .ordered
-            .leaders
-            .is_settled(led.partition, led.term, led.end);
+        let is_known =
+            replication
+                .linearizable
+                .leaders
+                .is_settled(led.partition, led.term, led.end);
         if !is_known && !replication.is_settled(change, deadline).await {
             return false;
         }

@@ -1,6 +1,6 @@
 //! Completes replies before they are sent: waits for replicas, compares reads, collects the replies of other nodes.
 //!
-//! Nothing is sent from here: `cluster/replication/ordered/send.rs` streams the log to each replica as it grows.
+//! Nothing is sent from here: `cluster/replication/linearizable/send.rs` streams the log to each replica as it grows.
 
 mod forwarded;
 mod in_doubt;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use coterie_base::lock::{Mutex, place};
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Term;
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Partition, View};
 
@@ -32,7 +32,7 @@ impl Walked {
 
     /// Notes the changes of a locked partition.
     pub fn note(&self, partition: &Partition) {
-        let led = partition.copy().filter(|it| it.leads());
+        let led = partition.replica().filter(|it| it.leads());
         if let Some(position) = led.map(|copy| copy.position()) {
             self.note_changes([(partition.id(), position.term, position.end)]);
         }
@@ -45,7 +45,7 @@ impl Walked {
         };
         let synced = replication.is_synced(self.origin.database);
         for (id, term, end) in changes {
-            if !synced && replication.ordered.leaders.was_committed(id, end) {
+            if !synced && replication.linearizable.leaders.was_committed(id, end) {
                 continue;
             }
             let levels = Levels {

@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
-use coterie_base::test_hooks::{self, FastPath, plant};
+use coterie_base::test_hooks::{self, FastPath, inject_bug};
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
 use coterie_replication::Operation;
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use super::coordinator::{Abort, Attempt};
@@ -103,7 +103,7 @@ impl Attempt {
             _ => LOG,
         };
         let unsent = self.fetched.give_back(partition);
-        plant!(
+        inject_bug!(
             DropsUnsentChanges,
             return message.to(command, &self.participants[&partition].anchor)
         );
@@ -252,8 +252,9 @@ impl Attempt {
     /// Returns whether requests to a partition have ids. Those in an eventually consistent database don't.
     fn records_requests(&self, partition: PartitionId) -> bool {
         let Courier { node, origin } = &self.courier;
-        (node.replication())
-            .is_some_and(|it| it.half_of(partition, origin.database) == Half::Ordered)
+        (node.replication()).is_some_and(|it| {
+            it.mode_of(partition, origin.database) == ConsistencyMode::Linearizable
+        })
     }
 
     /// Has the intents ended that are left after the commit, which the client does not wait for (X6).

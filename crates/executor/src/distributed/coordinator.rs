@@ -76,12 +76,12 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    pub fn begin(courier: Courier, birth: (u64, u64)) -> Self {
+    pub fn begin(courier: Courier, creation: (u64, u64)) -> Self {
         let id = coterie_base::test_hooks::random_range(0..u64::MAX);
         let coordinator = courier
             .node
             .replication()
-            .and_then(|it| it.actor())
+            .and_then(|it| it.incarnation())
             .unwrap_or_default();
         Attempt {
             running: courier.node.distributed.run(id),
@@ -91,7 +91,7 @@ impl Attempt {
             owner: Owner {
                 id,
                 coordinator,
-                birth,
+                creation,
             },
             participants: BTreeMap::new(),
             staged_bytes: 0,

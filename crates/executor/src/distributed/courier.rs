@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_protocol::{OwnedRequest, PartitionId, Quorum};
 use coterie_store::linearizable::intents::phase::Answer;
 use serde::de::DeserializeOwned;
@@ -88,8 +88,8 @@ impl Courier {
     }
 
     async fn have_voted(&self, id: u64, participants: &[Vec<u8>]) -> Option<bool> {
-        plant!(CommitsUnprepared, return Some(true));
-        plant!(AbortsPrepared, return Some(false));
+        inject_bug!(CommitsUnprepared, return Some(true));
+        inject_bug!(AbortsPrepared, return Some(false));
         Answer::are_unanimous(&self.ask(Message::Resolve(id), participants).await)
     }
 

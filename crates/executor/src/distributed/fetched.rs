@@ -10,7 +10,7 @@ use super::command::Statement;
 use super::message::{Action, Unsent};
 use super::tentative::{FETCHED_BYTES_MAX, Tentative};
 use crate::node::Node;
-use crate::{Call, Haste, Patience};
+use crate::{Call, OffloadPolicy, Patience};
 
 #[derive(Default)]
 pub(super) struct Fetched {
@@ -100,7 +100,7 @@ fn execute(node: &Node, statement: &Statement, action: Action) -> Option<Tentati
     };
     // Scripts on different keys borrow different partitions.
     let (leaders, first) = (
-        &node.replication()?.ordered.leaders,
+        &node.replication()?.linearizable.leaders,
         store.partition_of(statement.first_key()),
     );
     let scratch = leaders
@@ -117,7 +117,7 @@ fn execute(node: &Node, statement: &Statement, action: Action) -> Option<Tentati
         .engine
         .begin(Scope::Partition(scratch), moment, &mut payload);
     let mut transaction = transaction.of_several();
-    if !transaction.is_led() || transaction.is_replicated() || transaction.is_sealed() {
+    if !transaction.is_led() || transaction.is_eventually_consistent() || transaction.is_sealed() {
         return None;
     }
     let mut call = Call {
@@ -126,7 +126,7 @@ fn execute(node: &Node, statement: &Statement, action: Action) -> Option<Tentati
         reply: &mut ReplyWriter::new(&mut reply, statement.resp),
         database: statement.database,
         patience: Patience::Allowed,
-        haste: &Haste::offloading(),
+        offload_policy: &OffloadPolicy::offloading(),
         node,
     };
     let done = Tentative::execute(&mut call, Changes::new(), vec![action]).ok()?;

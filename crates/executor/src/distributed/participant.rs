@@ -22,7 +22,7 @@ pub(super) const LOST: CommandError = CommandError::line(ABORTED);
 
 /// Handles a message.
 pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
-    call.haste.allow_bytes(call.request.arg(1).len())?;
+    call.offload_policy.allow_bytes(call.request.arg(1).len())?;
     let (message, rest) = postcard::take_from_bytes(call.request.arg(1)).map_err(|_| MALFORMED)?;
     let unsent = || match rest {
         [] => Ok(Unsent::default()),
@@ -91,7 +91,7 @@ pub(super) fn active<'a>(
 ) -> Result<&'a mut Intent, CommandError> {
     let now_ms = call.transaction.now_ms();
     let intent = intents(call)?.all.get_mut(&handle.id).ok_or(LOST)?;
-    coterie_base::test_hooks::plant!(IgnoresExpiredLock, return Ok(intent));
+    coterie_base::test_hooks::inject_bug!(IgnoresExpiredLock, return Ok(intent));
     match intent.phase {
         Phase::Active { token, valid_until } if token == handle.token && now_ms <= valid_until => {
             Ok(intent)
@@ -122,7 +122,7 @@ fn read(call: &mut Call<'_, '_>, invocation: &Invocation) -> CommandResult {
         .collect();
     let partition = transaction.partitions().next().ok_or(MALFORMED)?;
     let (term, latest) = (
-        partition.copy().ok_or(LOST)?.promised(),
+        partition.replica().ok_or(LOST)?.voted_term(),
         partition.version(),
     );
     // A missing key may have been deleted by the latest change.
@@ -212,7 +212,7 @@ fn must_commit(intent: &Intent) -> bool {
 /// Returns whether a participant votes like one with changes in any case. The followers of a group read several keys together,
 /// and must know of all locks before any is released (F7). On a standby, no transaction has changes that they could miss.
 fn holds_locks_until_prepared(call: &Call<'_, '_>) -> bool {
-    coterie_base::test_hooks::plant!(ReadsPastLaterIntents, return false);
+    coterie_base::test_hooks::inject_bug!(ReadsPastLaterIntents, return false);
     call.transaction.group().is_some() && !call.node.region.is_read_only()
 }
 
@@ -285,7 +285,7 @@ fn await_locks(
             .cloned(),
     };
     let prevails = |other: &&Intent| {
-        let is_older = other.is_active() && other.owner.birth < step.owner.birth;
+        let is_older = other.is_active() && other.owner.creation < step.owner.creation;
         !step.may_wait && is_older
     };
     let conflict = intents(call)?
@@ -303,7 +303,7 @@ fn await_locks(
 fn release(call: &mut Call<'_, '_>, handle: Handle) -> CommandResult {
     let held = active(call, handle).map(drop);
     intents(call)?.abort_if_active(handle.id);
-    coterie_base::test_hooks::plant!(SkipsReadValidation, {
+    coterie_base::test_hooks::inject_bug!(SkipsReadValidation, {
         call.reply.ok();
         return Ok(());
     });

@@ -1,6 +1,6 @@
 //! Logs the phases of an intent at its partition's leader: its vote, its outcome and its end.
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_store::effect::Effect;
@@ -37,7 +37,7 @@ pub(super) fn decide(
     (handle, unsent): (Handle, Unsent),
     participants: Vec<Vec<u8>>,
 ) -> CommandResult {
-    plant!(
+    inject_bug!(
         DecidesWithoutIntent,
         if active(call, handle).is_err() {
             return Ok(());
@@ -45,7 +45,7 @@ pub(super) fn decide(
     );
     let intent = to_log(call, handle, unsent)?.ok_or(LOST)?;
     conclude(call, &intent, true)?;
-    plant!(ForgetsDecisionEarly, return Ok(()));
+    inject_bug!(ForgetsDecisionEarly, return Ok(()));
     if !participants.is_empty() {
         log(call, intent, Phase::Decided { participants });
     }
@@ -58,7 +58,7 @@ pub(super) fn resolve(call: &mut Call<'_, '_>, id: u64) -> CommandResult {
         return answer(call, &Answer::Absent);
     };
     let found = Answer::of(table.logged_phase(id));
-    plant!(AbortsWithoutFence, return answer(call, &found));
+    inject_bug!(AbortsWithoutFence, return answer(call, &found));
     table.abort_if_active(id);
     if found == Answer::Absent {
         log_absence(call, id)?;
@@ -77,7 +77,7 @@ pub(super) fn obey(call: &mut Call<'_, '_>, id: u64, instruction: Instruction) -
         Some((intent, Transition::Commit(phase))) => {
             make_room(call, &intent, encode(&phase).len().saturating_mul(2))?;
             conclude(call, &intent, true)?;
-            plant!(
+            inject_bug!(
                 DropsEvidence,
                 if matches!(phase, Phase::Applied { .. }) {
                     (call.transaction).note_operation(intent.database, &intent.end(true));
@@ -161,9 +161,9 @@ fn make_room(call: &mut Call<'_, '_>, intent: &Intent, more_bytes: usize) -> Com
     let bytes: usize = sizes
         .map(|(key, value)| Effect::encoded_bytes_max(key, value))
         .sum();
-    call.haste.allow_bytes(bytes)?;
+    call.offload_policy.allow_bytes(bytes)?;
     let staged = intent.changes.values().flat_map(|it| it.values());
-    call.haste
+    call.offload_policy
         .allow_elements(staged.map(|it| it.steps()).sum())?;
     // Its steps have found room, and it may be decided by now.
     let _overdraft = Overdraft::allow();

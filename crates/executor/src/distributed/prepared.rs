@@ -27,7 +27,7 @@ pub async fn await_prepared<E>(
     is_read: impl Fn(DatabaseId, &[u8]) -> bool,
     check: impl Fn() -> Result<(), E>,
 ) -> Result<(), E> {
-    coterie_base::test_hooks::plant!(ScansPastIntents, return Ok(()));
+    coterie_base::test_hooks::inject_bug!(ScansPastIntents, return Ok(()));
     let matters = |intent: &Intent| {
         (intent.changes.iter()).any(|(key, all)| all.keys().any(|id| is_read(*id, key)))
     };

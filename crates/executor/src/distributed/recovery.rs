@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Quorum};
 use coterie_replication::Replication;
 use coterie_store::linearizable::intents::phase::{Evidence, Phase};
@@ -73,7 +73,7 @@ pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
 
 /// Returns whether this node may have intents as the leader of a partition: it has had some, or has not searched in this term.
 pub(super) fn may_have_intents(node: &Node, partition: PartitionId) -> bool {
-    let ((term, leads), index) = (node.engine.store().promised(partition), partition.index());
+    let ((term, leads), index) = (node.engine.store().voted_term(partition), partition.index());
     leads && term.to_bits() != node.distributed.searched_terms[index].load(Acquire)
         || node.distributed.has_intents[index].load(Relaxed)
 }
@@ -82,7 +82,7 @@ pub(super) fn may_have_intents(node: &Node, partition: PartitionId) -> bool {
 fn search(node: &Node) -> Vec<Suspect> {
     let (store, shared, mut found) = (node.engine.store(), &node.distributed, Vec::new());
     for partition in store.ids().filter(|id| may_have_intents(node, *id)) {
-        let (term, leads) = store.promised(partition);
+        let (term, leads) = store.voted_term(partition);
         let Some(mut guard) = store.try_lock(partition) else {
             continue;
         };
@@ -170,7 +170,7 @@ async fn change(node: &Node, partition: PartitionId, change: impl Fn(&mut Intent
 /// Asks the coordinator of an attempt whether it still works on it; `None` without an answer.
 async fn is_running(courier: &Courier, owner: Owner) -> Option<bool> {
     let (node, replication) = (&courier.node, courier.node.replication()?);
-    if replication.actor() == Some(owner.coordinator) {
+    if replication.incarnation() == Some(owner.coordinator) {
         return Some(node.distributed.is_running(owner.id));
     }
     let peer = replication.peer_of(owner.coordinator)?;

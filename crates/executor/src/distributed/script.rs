@@ -16,7 +16,7 @@ use super::coordinator::{Abort, Attempt};
 use super::message::{Action, TOO_MUCH};
 use crate::batch::Batch;
 use crate::call::size::request_bytes;
-use crate::local::transaction::{CHANGED_BYTES_MAX, Opening, Reach, Remote, Unit};
+use crate::local::transaction::{CHANGED_BYTES_MAX, ClientTransaction, Opening, Reach, Remote};
 use crate::node::Node;
 use crate::reply::error;
 use crate::routing::router::SPREAD;
@@ -211,10 +211,12 @@ fn run(
         here: None,
         unsent_bytes: 0,
     };
-    let ran = Unit::begin(opening, &Reach::default(), &mut payload).and_then(|mut unit| {
-        unit.remote = Some(Box::new(remote));
-        handler(&mut unit, request, &mut out)
-    });
+    let ran = ClientTransaction::begin(opening, &Reach::default(), &mut payload).and_then(
+        |mut transaction| {
+            transaction.remote = Some(Box::new(remote));
+            handler(&mut transaction, request, &mut out)
+        },
+    );
     batch.tally.flush(&node.statistics);
     match ran {
         Ok(()) => Ok((out, session.request.messages.unwrap_or_default())),

@@ -64,7 +64,7 @@ pub(super) async fn read(courier: &Courier, statement: &Statement) -> Option<Vec
 impl Snapshot {
     /// Returns whether its keys were the same when the round began, given what was known of the partition by then.
     fn predates_round(&self, (term, version): (u64, u64), earlier: Option<&Snapshot>) -> bool {
-        coterie_base::test_hooks::plant!(ReadsOnce, return true);
+        coterie_base::test_hooks::inject_bug!(ReadsOnce, return true);
         let is_same = |it: &Snapshot| {
             it.progress.0 == self.progress.0 && it.fingerprints == self.fingerprints
         };

@@ -169,7 +169,7 @@ impl Tentative {
             Action::Members(database, key) => {
                 call.load_values(database, &[&key])?;
                 if let Some(entry) = call.transaction.find(database, &key) {
-                    call.haste.allow_bytes(entry.allocated_bytes())?;
+                    call.offload_policy.allow_bytes(entry.allocated_bytes())?;
                     self.memory.try_grow(2 * entry.allocated_bytes())?;
                     output.members = entry.members().map(|it| it.to_vec()).collect();
                 }
@@ -298,7 +298,7 @@ fn attach(
         if bytes > DUPLICATED_BYTES_MAX || staged.replayed_bytes < bytes.max(REPLAYED_BYTES_MIN) {
             return Ok(false);
         }
-        call.haste.allow_bytes(bytes)?;
+        call.offload_policy.allow_bytes(bytes)?;
         copy = original.map(Entry::duplicate);
     }
     match call.transaction.attach(database, key, copy) {
@@ -332,7 +332,7 @@ pub(super) fn load_for_replay(
             let effects = Effects::new(database, &staged.effects)
                 .map_while(Result::ok)
                 .map(|it| it.1);
-            call.load_shelves_for(
+            call.load_pages_for(
                 database,
                 &Vec::from_iter(effects.filter(|it| it.key() == Some(key))),
             )
@@ -346,9 +346,9 @@ fn replay_key(
     key: &[u8],
     staged: &Staged,
 ) -> CommandResult {
-    call.haste
+    call.offload_policy
         .allow_bytes(call.transaction.changed_bytes() + staged.effects.len())?;
-    call.haste.allow_elements(staged.steps())?;
+    call.offload_policy.allow_elements(staged.steps())?;
     // The lookup removes expired fields, for whose rollback a change would copy the whole hash.
     call.transaction.is_there(database, key);
     call.transaction
@@ -437,11 +437,11 @@ fn export(
         };
         if let Some(value) = entry.module().filter(|it| it.chunks().is_none()) {
             // Its head may be the whole value.
-            call.haste.allow_bytes(value.allocated_bytes())?;
+            call.offload_policy.allow_bytes(value.allocated_bytes())?;
         }
         match extent {
             Extent::Whole(source) if *source == database => {
-                call.haste.allow_bytes(entry.allocated_bytes())?;
+                call.offload_policy.allow_bytes(entry.allocated_bytes())?;
                 call.loader().load_whole(entry)?;
                 let mut encoder = call.transaction.value_encoder(key);
                 encoder.push_entry(entry)?;
@@ -454,7 +454,7 @@ fn export(
                 members,
                 cardinality,
             } if *source == database => {
-                call.haste.allow_elements(*cardinality)?;
+                call.offload_policy.allow_elements(*cardinality)?;
                 entry.encode_subset(members, *cardinality, &mut copy.effects);
             }
             Extent::Outline(member) => entry.encode_outline(member, &mut copy.effects),
@@ -490,7 +490,13 @@ pub(super) fn invoke(
     check_database(transaction, database)?;
     let touch = transaction.moment().touch;
     transaction.begin_command(touch, 0);
-    let prepared = prepare_data(node, transaction, call.haste, database, (spec, request));
+    let prepared = prepare_data(
+        node,
+        transaction,
+        call.offload_policy,
+        database,
+        (spec, request),
+    );
     let mut output = Output::default();
     let mut memory = ReplyMemory::new(node.engine.working_memory());
     let reply = &mut ReplyWriter::with_limit(&mut output.reply, resp, limit).within(&mut memory);
@@ -500,7 +506,7 @@ pub(super) fn invoke(
         reply,
         database,
         patience: Patience::Allowed,
-        haste: call.haste,
+        offload_policy: call.offload_policy,
         node,
     };
     let handled = match prepared.and_then(|()| handler(&mut inner)) {

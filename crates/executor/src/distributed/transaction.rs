@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_protocol::internal::unit;
+use coterie_protocol::internal::transaction::TransactionRequest;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{DatabaseId, OwnedRequest, ReplyWriter};
 use coterie_replication::Operation;
@@ -62,13 +62,14 @@ fn is_script(statement: &Statement) -> bool {
 
 impl Program {
     fn of(node: &Node, request: &Statement) -> Result<Program, CommandError> {
-        let Handler::Unit(_) = request.spec.handler else {
+        let Handler::Transaction(_) = request.spec.handler else {
             return Ok(Program {
                 statements: vec![request.clone()],
                 ..Program::default()
             });
         };
-        let unit = unit::Unit::decode(request.request.request().arg(1)).map_err(|_| MALFORMED)?;
+        let unit =
+            TransactionRequest::decode(request.request.request().arg(1)).map_err(|_| MALFORMED)?;
         let (mut database, resp) = (request.database, request.resp);
         let mut watched = Vec::from_iter(
             unit.watched
@@ -137,14 +138,14 @@ impl Transaction {
             true => node.distributed.scripts.acquire().await.ok(),
             false => None,
         };
-        let birth = (
+        let creation = (
             node.now_ms(),
             coterie_base::test_hooks::random_range(0..u64::MAX),
         );
         let (mut contended, mut failures, mut is_retry) = (None, 0, false);
         let mut is_stepwise = false;
         loop {
-            let mut attempt = Attempt::begin(Courier::new(node, &self.origin), birth);
+            let mut attempt = Attempt::begin(Courier::new(node, &self.origin), creation);
             attempt.is_stepwise = is_stepwise;
             attempt.is_retry = std::mem::replace(&mut is_retry, true);
             let began = Instant::now();

@@ -110,7 +110,7 @@ pub struct Ending {
 }
 
 /// Whether a node follows a source, and how far it has come.
-pub struct Following {
+pub struct Inbound {
     plan: watch::Sender<Option<Plan>>,
     /// Whether there is a plan. Every command asks.
     is_on: AtomicBool,
@@ -124,9 +124,9 @@ pub struct Following {
     has_ending: Notify,
 }
 
-impl Default for Following {
+impl Default for Inbound {
     fn default() -> Self {
-        Following {
+        Inbound {
             plan: watch::Sender::default(),
             is_on: AtomicBool::new(false),
             lease_ns: AtomicU64::new(0),
@@ -138,7 +138,7 @@ impl Default for Following {
     }
 }
 
-impl Following {
+impl Inbound {
     /// Returns whether a source is followed.
     #[inline]
     pub fn is_on(&self) -> bool {

@@ -196,7 +196,7 @@ impl BatchReplies {
         let (answer, sent_at) = self.batch.call.take().expect("the batch was sent");
         let waiting = &self.batch.requests[self.next..];
         let has_new_term = |request: &Batched| {
-            let leaders = node.replication().map(|it| &it.ordered.leaders);
+            let leaders = node.replication().map(|it| &it.linearizable.leaders);
             leaders.is_some_and(|it| it.term(request.subject.partition) != request.term)
         };
         let is_replaced = || waiting.iter().any(has_new_term);

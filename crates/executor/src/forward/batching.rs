@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::internal::batch::{Head, put_ends, put_item};
 use coterie_protocol::internal::execute;
 use coterie_protocol::{PartitionId, Request};
 use coterie_replication::linearizable::Leader;
 use coterie_replication::{Operation, Peer, Replication, Routes};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use super::{call, head_of, scripts};
@@ -43,7 +43,7 @@ pub(crate) fn add(
         let rights = permissions::rights_of_script(session, request);
         session.outstanding.batches[index].head.execute.rights = rights;
     }
-    let term = replication.ordered.leaders.term(partition);
+    let term = replication.linearizable.leaders.term(partition);
     push(
         session,
         index,
@@ -94,7 +94,7 @@ pub fn forwards_all(node: &Node, session: &Session, batch: &Batch) -> bool {
     let (Some((routes, _)), Some(replication)) = (&batch.routes, node.replication()) else {
         return false;
     };
-    !replication.ordered.leaders.is_ready(PartitionId(0))
+    !replication.linearizable.leaders.is_ready(PartitionId(0))
         && is_sequential(routes, origin.database)
         && origin.consistency == Default::default()
         && !matches!(session.follower_reads, FollowerReads::Asked(_))
@@ -118,7 +118,7 @@ pub(crate) fn add_next_read(
     ) else {
         return false;
     };
-    let term = replication.ordered.leaders.term(partition);
+    let term = replication.linearizable.leaders.term(partition);
     let follows = spec.flags.contains(Flags::READONLY)
         && !spec.flags.intersects(Flags::BLOCKING | Flags::TWO_PHASE)
         && matches!((spec.handler, spec.locks), (Handler::Data(_), Locks::Keys))
@@ -129,7 +129,7 @@ pub(crate) fn add_next_read(
         && session.request.operation.is_none()
         && session.tracking.is_none()
         && !context.config.redirects()
-        && !node.engine.store().is_merging();
+        && !node.engine.store().has_eventual_databases();
     if follows {
         session.request.routed();
         let subject = Subject {
@@ -227,11 +227,12 @@ pub(crate) fn readdress(node: &Node, batch: &mut ForwardBatch, index: usize) -> 
     (peer.link()).filter(|it| it.is_up() && it.has_room())?;
     let new_term = |request: &Batched| {
         let partition = request.subject.partition;
-        let term = replication.ordered.leaders.term(partition);
+        let term = replication.linearizable.leaders.term(partition);
         // The item of a native client's request would not say that it was sent before.
         let may_move = request.operation.is_none()
-            && term.leader() == peer.actor()
-            && replication.half_of(partition, batch.head.execute.database) == Half::Ordered;
+            && term.leader() == peer.incarnation()
+            && replication.mode_of(partition, batch.head.execute.database)
+                == ConsistencyMode::Linearizable;
         may_move.then_some(term)
     };
     let terms = rest.iter().map(new_term).collect::<Option<Vec<_>>>()?;

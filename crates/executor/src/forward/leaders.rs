@@ -114,7 +114,7 @@ fn command(replication: &Replication, name: &str, body: &[u8], beyond: Option<&P
         words.push(body);
     }
     if let Some(leader) = beyond {
-        words = Verb::Pass.request(leader.actor().0.into(), words.request().iter());
+        words = Verb::Pass.request(leader.incarnation().0.into(), words.request().iter());
     }
     let head = wire::ExecuteHead {
         epoch: replication.routes().epoch,
@@ -132,7 +132,7 @@ pub fn by_leader(node: &Node, partitions: &[PartitionId]) -> BTreeMap<Host, Vec<
             None | Some((_, Leader::Own(_))) => None,
             // That peer may only be a relay.
             Some((replication, Leader::Peer(peer))) => {
-                let elected = replication.ordered.leaders.term(partition).leader();
+                let elected = replication.linearizable.leaders.term(partition).leader();
                 Some(replication.peer_of(elected).unwrap_or(peer).id)
             }
             Some((_, Leader::Nobody)) => continue,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_cluster::transport::CallError;
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::OwnedRequest;
 use coterie_replication::linearizable::Leader;
 use coterie_replication::{Operation, Peer};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use super::time_limit::is_overdue;
@@ -44,7 +44,7 @@ pub(crate) async fn complete(
     let partition = forward.subject.partition;
     let term = || {
         node.replication()
-            .map(|it| it.ordered.leaders.term(partition))
+            .map(|it| it.linearizable.leaders.term(partition))
     };
     // The last retry may begin just before the deadline. Cut off, it would put a write in doubt that is merely refused.
     if origin.tries > 0 {
@@ -160,7 +160,9 @@ pub(crate) fn new_operation(
 /// Returns whether replicas merge by now what a request changes. They don't know it by its identity.
 fn is_merged(node: &Node, origin: &Origin, request: &OwnedRequest) -> bool {
     let place = node.replication().zip(partition_of(node, request));
-    place.is_some_and(|(it, partition)| it.half_of(partition, origin.database) == Half::Merging)
+    place.is_some_and(|(it, partition)| {
+        it.mode_of(partition, origin.database) == ConsistencyMode::Eventual
+    })
 }
 
 /// Returns the reply to a write that was tried several times. If one try had no answer, the write may have been executed, whatever
@@ -189,7 +191,7 @@ fn term_in_reach(node: &Node, request: &OwnedRequest) -> Option<Term> {
     match replication.leader(partition) {
         Leader::Own(term) => Some(term),
         Leader::Peer(peer) if replication.is_leader(partition, &peer) => {
-            Some(replication.ordered.leaders.term(partition))
+            Some(replication.linearizable.leaders.term(partition))
         }
         Leader::Peer(_) | Leader::Nobody => None,
     }

@@ -18,7 +18,7 @@ use coterie_cluster::topology::BoxFuture;
 use coterie_cluster::transport::{CallError, Service};
 use coterie_protocol::{Epoch, OwnedRequest, PartitionId, Request, RespVersion};
 use coterie_replication::{Operation, Peer, wire};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use crate::admission::permissions;
@@ -51,7 +51,9 @@ pub(crate) fn begin(
     at: usize,
 ) -> Forward {
     let (replication, database) = (node.replication(), session.origin.database);
-    let half = replication.map_or(Half::Ordered, |it| it.half_of(partition, database));
+    let mode = replication.map_or(ConsistencyMode::Linearizable, |it| {
+        it.mode_of(partition, database)
+    });
     let writes = spec.flags.is_write();
     let operation = match &session.request.operation {
         None if writes => replication.and_then(|it| it.begin_operation(partition, database)),
@@ -65,7 +67,8 @@ pub(crate) fn begin(
     let sent = scripts::spelled_out(node, request).unwrap_or_else(|| request.into());
     node.announce(request_bytes(sent.request()));
     let leads = || replication.is_some_and(|it| it.is_leader(partition, &peer));
-    session.request.is_relayed = half == Half::Ordered && !session.origin.forwarded && !leads();
+    session.request.is_relayed =
+        mode == ConsistencyMode::Linearizable && !session.origin.forwarded && !leads();
     let id = operation.as_ref();
     if let Some(operation) = id.filter(|it| session.request.is_relayed && it.is_of_client()) {
         // The node in between may send it twice, and does not tell the leader.
@@ -84,11 +87,11 @@ pub(crate) fn begin(
         at,
         withheld: session.end_command(),
         subject: subject_of(spec, request, partition),
-        half,
+        mode,
         writes,
         peer,
         sent_at: Instant::now(),
-        sent_in: replication.map(|it| it.ordered.leaders.term(partition)),
+        sent_in: replication.map(|it| it.linearizable.leaders.term(partition)),
         request: sent,
         // A client may have seen the effect of a write and changed the key since: it must not take effect again.
         repeatable: operation.is_none() && (!writes || spec.is_plain(request)),

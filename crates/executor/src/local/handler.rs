@@ -6,7 +6,7 @@ use coterie_protocol::{DatabaseId, ReplyWriter, Request};
 use super::Data;
 use super::transaction::Opening;
 use crate::admission::seal;
-use crate::call::offload_policy::Haste;
+use crate::call::offload_policy::OffloadPolicy;
 use crate::call::size::record_bytes;
 use crate::clients::reply_memory::ReplyMemory;
 use crate::node::Node;
@@ -44,7 +44,7 @@ impl Written {
 #[inline(always)]
 pub(super) fn call_data(
     node: &Node,
-    (origin, haste): (&Origin, &Haste),
+    (origin, offload_policy): (&Origin, &OffloadPolicy),
     data: &Data<'_>,
     transaction: &mut Transaction<'_>,
     (out, limit): Output<'_>,
@@ -52,7 +52,13 @@ pub(super) fn call_data(
     tally: &mut Tally,
 ) -> Result<Written, CommandError> {
     let (spec, database, start) = (data.spec, origin.database, out.len());
-    prepare_data(node, transaction, haste, database, (spec, data.request))?;
+    prepare_data(
+        node,
+        transaction,
+        offload_policy,
+        database,
+        (spec, data.request),
+    )?;
     let changed_bytes = transaction.changed_bytes();
     // A write such as `BITFIELD` replies for each argument, and does so after its change.
     let limit = limit.max(data.request.len() * ARGUMENT_REPLY_BYTES);
@@ -62,7 +68,7 @@ pub(super) fn call_data(
         reply: &mut ReplyWriter::with_limit(out, origin.resp, limit).within(memory),
         database,
         patience: data.patience,
-        haste,
+        offload_policy,
         node,
     };
     let handled = (data.handler)(&mut call);
@@ -112,7 +118,7 @@ fn overflow(
 pub(crate) fn prepare_data(
     node: &Node,
     transaction: &mut Transaction<'_>,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     database: DatabaseId,
     (spec, request): (&CommandSpec, Request<'_>),
 ) -> Result<(), CommandError> {
@@ -120,7 +126,7 @@ pub(crate) fn prepare_data(
         seal::check(transaction, spec.flags)?;
     }
     if transaction.may_have_stubs() {
-        cold::load_declared(node, transaction, haste, database, (spec, request))?;
+        cold::load_declared(node, transaction, offload_policy, database, (spec, request))?;
     }
     if spec.flags.contains(Flags::READONLY) {
         transaction.count_lookups();
@@ -128,7 +134,7 @@ pub(crate) fn prepare_data(
         reserve_for_siblings(transaction, database, (spec, request))?;
     }
     if spec.flags.contains(Flags::WHOLE_VALUES) {
-        haste.allow_bytes(visited_bytes(transaction, database, (spec, request)))?;
+        offload_policy.allow_bytes(visited_bytes(transaction, database, (spec, request)))?;
     }
     Ok(())
 }
@@ -219,7 +225,7 @@ pub(super) fn call_control(
         Handler::Control(handler) => handler(&mut control).map(|()| None),
         Handler::Deferred(handler) => handler(&mut control).map(Some),
         Handler::Agreed(handler) => handler(&mut control),
-        Handler::Data(_) | Handler::Unit(_) | Handler::Script(_) | Handler::Container => {
+        Handler::Data(_) | Handler::Transaction(_) | Handler::Script(_) | Handler::Container => {
             Err(CommandError::Arity(spec.name.into()))
         }
     });

@@ -66,7 +66,7 @@ impl Once {
             let guard = transaction
                 .partitions()
                 .find(|it| it.id() == batch.partition);
-            (guard.and_then(|it| it.copy())).is_some_and(|copy| copy.promised() != batch.term)
+            (guard.and_then(|it| it.replica())).is_some_and(|copy| copy.voted_term() != batch.term)
         })
     }
 
@@ -119,7 +119,7 @@ impl Once {
 
     /// Records with the changes of a transaction that the request has made them, and its reply unless that is empty.
     pub fn note(&self, transaction: &mut Transaction<'_>, database: DatabaseId, reply: &[u8]) {
-        coterie_base::test_hooks::plant!(ForgetsOperation, return);
+        coterie_base::test_hooks::inject_bug!(ForgetsOperation, return);
         if self.is_recorded(transaction) {
             let delta = transaction.encode_reply(&self.key, reply);
             let recorded = (self.operation.id.number, delta.as_deref().unwrap_or(reply));

@@ -28,11 +28,11 @@ use crate::session::{Origin, Session, track_read};
 use crate::spec::routing_keys::NO_KEY;
 use crate::spec::{Awaited, CommandSpec, Flags, Handler, Locks, Parts, ScriptHandler};
 use crate::statistics::show_script;
-use crate::{Call, CommandError, CommandResult, Deferred, Haste, waiting};
+use crate::{Call, CommandError, CommandResult, Deferred, OffloadPolicy, waiting};
 use handler::call_control;
 use idempotency::Once;
 use step::{Step, is_reply};
-use transaction::{Opening, Reach, Unit};
+use transaction::{ClientTransaction, Opening, Reach};
 
 /// Executes a data command that has turned out to need linked keys. It locks them as a script locks undeclared keys.
 #[cold]
@@ -52,7 +52,7 @@ pub(crate) fn run_with_links(
     run_script(
         opening,
         spec,
-        |unit, request, out| unit.run_alone(request, out),
+        |transaction, request, out| transaction.run_alone(request, out),
         request,
         out,
     )
@@ -67,7 +67,7 @@ pub(crate) fn run_other(
 ) -> Result<Option<Deferred>, CommandError> {
     track_read(opening.session.tracking.as_deref(), spec, request);
     match spec.handler {
-        Handler::Unit(handler) => handler(opening, request, out),
+        Handler::Transaction(handler) => handler(opening, request, out),
         Handler::Script(handler) => {
             if !std::mem::replace(&mut opening.session.request.is_shown, true) {
                 show_script(opening.node, opening.session, spec, request);
@@ -115,26 +115,28 @@ fn run_script(
     loop {
         let mut payload = std::mem::take(&mut opening.session.payload);
         let (mut missed_key, mut seen) = (None, Vec::new());
-        let done = Unit::begin(opening.reborrow(), &reach, &mut payload).and_then(|mut unit| {
-            if let Some((partition, quorum)) = compared {
-                seen = digests(
-                    unit.transaction(),
-                    (spec, request),
-                    (partition, database),
-                    quorum,
-                );
-            }
-            if !unit.was_executed(out)? {
-                unit.preload(&mut std::iter::once((spec, request)))?;
-                handler(&mut unit, request, out)
-                    .inspect_err(|_| missed_key = unit.missed_key.take())?;
-                unit.replies().charge(out, start);
-                unit.check_reply(&out[start..])?;
-            }
-            let later = unit.commit(&out[start..]);
-            debug_assert!(later.is_empty());
-            Ok(())
-        });
+        let done = ClientTransaction::begin(opening.reborrow(), &reach, &mut payload).and_then(
+            |mut transaction| {
+                if let Some((partition, quorum)) = compared {
+                    seen = digests(
+                        transaction.data(),
+                        (spec, request),
+                        (partition, database),
+                        quorum,
+                    );
+                }
+                if !transaction.was_executed(out)? {
+                    transaction.preload(&mut std::iter::once((spec, request)))?;
+                    handler(&mut transaction, request, out)
+                        .inspect_err(|_| missed_key = transaction.missed_key.take())?;
+                    transaction.replies().charge(out, start);
+                    transaction.check_reply(&out[start..])?;
+                }
+                let later = transaction.commit(&out[start..]);
+                debug_assert!(later.is_empty());
+                Ok(())
+            },
+        );
         opening.session.payload = payload;
         // The script's time includes that of all its commands, even if they are undone.
         opening.batch.ticks = began;
@@ -246,13 +248,13 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
         lets_others_write: !has_id,
     };
     let record = {
-        let way = (batch, &session.haste);
+        let way = (batch, &session.offload_policy);
         let mut transaction = match narrowing::is_usual(way.0, way.1) {
             true => node.engine.begin_inline(scope, moment, payload),
             false => narrowing::begin(node, way, (scope, named), moment, payload)?,
         };
-        if let Haste::Aside(_) = session.haste {
-            reserve_arguments(&transaction, &session.haste, &data)?;
+        if let OffloadPolicy::Offloaded(_) = session.offload_policy {
+            reserve_arguments(&transaction, &session.offload_policy, &data)?;
         }
         step.check_leader(&mut transaction)?;
         match run_locked(step, &mut transaction)? {
@@ -277,12 +279,15 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
 #[cold]
 fn reserve_arguments(
     transaction: &Transaction<'_>,
-    haste: &Haste,
+    offload_policy: &OffloadPolicy,
     data: &Data<'_>,
 ) -> CommandResult {
     let flags = data.spec.flags;
     if flags.contains(Flags::DENYOOM) && !flags.intersects(Flags::INTERNAL | Flags::TWO_PHASE) {
-        let copied = data.request.iter().filter(|it| haste.shared(it).is_none());
+        let copied = data
+            .request
+            .iter()
+            .filter(|it| offload_policy.shared(it).is_none());
         let bytes = copied
             .map(|it| Effect::encoded_bytes_max(0, it.len()))
             .sum();

@@ -45,7 +45,7 @@ impl Step<'_> {
         cold_path();
         // It may go on in the linearizable half of its partition, although its database is in the other.
         if flags.is_for_leader() {
-            transaction.show_ordered();
+            transaction.show_linearizable();
             if may_execute(transaction, here, true) {
                 return Ok(());
             }
@@ -98,7 +98,7 @@ impl Step<'_> {
     fn call(&mut self, transaction: &mut Transaction<'_>, once: Option<&Once>) -> CommandResult {
         let (cx, changed_before) = (&mut self.cx, transaction.changed_bytes());
         let (origin, start) = (&cx.session.origin, cx.out.len());
-        let (caller, database) = ((origin, &cx.session.haste), origin.database);
+        let (caller, database) = ((origin, &cx.session.offload_policy), origin.database);
         let (output, tally) = ((&mut *cx.out, cx.batch.reply_limit), &mut cx.batch.tally);
         if let Some(once) = once {
             once.prepare(transaction, database, (self.data.spec, self.data.request));

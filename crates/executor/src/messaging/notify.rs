@@ -73,7 +73,7 @@ impl Node {
     /// Invalidates the keys of a change that this replica has applied, if clients may have read them from it. Other
     /// clients are told by the leader, after the commit.
     pub(crate) fn tell_replayed(&self, report: &Report) {
-        if self.engine.store().is_merging() {
+        if self.engine.store().has_eventual_databases() {
             self.tell(report);
         } else if self.tracking.has_follower_reads() {
             self.invalidate(report);
@@ -289,7 +289,7 @@ impl Node {
         for key in changed_keys(report) {
             let partition = self.engine.store().partition_of(key);
             let holders = routes.route(partition).all_holders();
-            let (_, leads) = self.engine.store().promised(partition);
+            let (_, leads) = self.engine.store().voted_term(partition);
             let is_wanted = |interest: &Interest, peer: &Peer| {
                 interest.tracking && (leads || holders & peer.bit() == 0)
             };

@@ -34,7 +34,8 @@ pub async fn make_checkpoint_in_turn(node: &Arc<Node>) -> Result<(), CheckpointE
 
 /// Returns the number of changes since the start, both of this node's commands and from leaders.
 pub fn changes(node: &Node) -> u64 {
-    let followed = (node.replication()).map_or(0, |it| it.ordered.followed_changes.load(Relaxed));
+    let followed =
+        (node.replication()).map_or(0, |it| it.linearizable.followed_changes.load(Relaxed));
     node.statistics.changes.load(Relaxed) + followed
 }
 

@@ -95,12 +95,10 @@ impl Node {
         applies.then(|| EvictionSettings {
             limit_bytes: (own.unwrap_or(UNLIMITED)).min(self.limits.peers_bytes.load(Relaxed)),
             // The source decides which keys there are.
-            policy: EvictionPolicy::of(
-                match self.following.is_on() || self.region.is_read_only() {
-                    true => MaxmemoryPolicy::Noeviction,
-                    false => config.maxmemory_policy,
-                },
-            ),
+            policy: EvictionPolicy::of(match self.inbound.is_on() || self.region.is_read_only() {
+                true => MaxmemoryPolicy::Noeviction,
+                false => config.maxmemory_policy,
+            }),
             samples: config.maxmemory_samples as usize,
         })
     }

@@ -82,7 +82,7 @@ pub struct Node {
     /// The users, libraries and settings of the cluster, as far as they are in force here.
     pub agreed: crate::metadata::agreed::Agreed,
     /// `REPLICAOF`.
-    pub following: crate::feeds::inbound::Following,
+    pub inbound: crate::feeds::inbound::Inbound,
     /// The link that carries changes between regions.
     pub region_link: crate::feeds::region_link::RegionLink,
     /// The role of its cluster as a primary or a standby.
@@ -212,7 +212,7 @@ impl Node {
                 config.requirepass.expose().as_bytes(),
             ),
             agreed: crate::metadata::agreed::Agreed::default(),
-            following: crate::feeds::inbound::Following::default(),
+            inbound: crate::feeds::inbound::Inbound::default(),
             region_link: crate::feeds::region_link::RegionLink::new(clock.clone()),
             region: crate::feeds::region::Regional::new(config.region_max_lag_ms.into()),
             config: ArcSwap::from_pointee(config),

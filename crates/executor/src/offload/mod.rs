@@ -8,14 +8,14 @@ pub mod narrowing;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_engine::transaction::long_commands::{Needs, Running};
 use coterie_protocol::Request;
 use tokio::task::JoinError;
 
 use crate::batch::Batch;
 use crate::batch::held::Held;
-use crate::call::offload_policy::{BYTES_MAX, ELEMENTS_MAX, Haste};
+use crate::call::offload_policy::{BYTES_MAX, ELEMENTS_MAX, OffloadPolicy};
 use crate::call::size::request_bytes;
 use crate::delay::Delay;
 use crate::node::Node;
@@ -66,7 +66,9 @@ pub(crate) fn delay(
             && request.bytes_max() > BYTES_MAX
             && request_bytes(request) > BYTES_MAX;
     let is_large = is_large && matches!(spec.handler, Handler::Data(_));
-    if !(is_large || node.long_commands.is_any()) || !matches!(session.haste, Haste::Shared) {
+    if !(is_large || node.long_commands.is_any())
+        || !matches!(session.offload_policy, OffloadPolicy::Shared)
+    {
         return None;
     }
     keep_out_of_the_way(node, session, (spec, request), batch, is_large)
@@ -83,7 +85,7 @@ fn keep_out_of_the_way(
     let needs = needs(node, session, spec, request);
     if is_large {
         node.announce(request_bytes(request));
-        return Some(Delay::Aside(Some(needs)));
+        return Some(Delay::Offload(Some(needs)));
     }
     if multi::flags(session, spec).may_write()
         && node.engine.log().is_appending_large()
@@ -100,7 +102,7 @@ fn keep_out_of_the_way(
     let names_its_keys = match spec.handler {
         Handler::Data(_) => true,
         // In a cluster, a script may use all keys of its partition, and is never executed again for one.
-        Handler::Script(_) | Handler::Unit(_) => batch.routes.is_none(),
+        Handler::Script(_) | Handler::Transaction(_) => batch.routes.is_none(),
         _ => false,
     };
     if !names_its_keys || matches!(needs, Needs::All) {
@@ -110,11 +112,11 @@ fn keep_out_of_the_way(
     None
 }
 
-/// Lends a session and its replies to another thread. `request` is for [`Haste::Aside`].
+/// Lends a session and its replies to another thread. `request` is for [`OffloadPolicy::Offloaded`].
 ///
 /// # Errors
 /// `work` has panicked. Session and replies are gone then, as they are if this future is dropped.
-pub async fn run_aside<R: Send + 'static>(
+pub async fn run_offloaded<R: Send + 'static>(
     node: &Arc<Node>,
     (session, out): (&mut Session, &mut Vec<u8>),
     (needs, request): (Option<Needs>, Bytes),
@@ -135,15 +137,18 @@ pub async fn run_aside<R: Send + 'static>(
     ));
     // Other runtimes use their pools of threads for more urgent work, too.
     let gives_way = coterie_base::wakeups::is_worker();
-    let done = try_aside(move || {
+    let done = try_offload(move || {
         running.iter().for_each(Running::enter);
         let _held = (running, thread);
         if gives_way {
             coterie_disk::wal::priority::give_way();
         }
-        let haste = std::mem::replace(&mut lent.0.haste, Haste::Aside(request));
+        let offload_policy = std::mem::replace(
+            &mut lent.0.offload_policy,
+            OffloadPolicy::Offloaded(request),
+        );
         let result = work(&node, &mut lent.0, &mut lent.1);
-        lent.0.haste = haste;
+        lent.0.offload_policy = offload_policy;
         (lent, result)
     });
     let (lent, result) = done.await?;

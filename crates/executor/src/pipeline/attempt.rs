@@ -12,7 +12,7 @@ use coterie_protocol::{OwnedRequest, PartitionId, Request};
 use tokio::task::JoinError;
 
 use super::handlers;
-use super::multi::{as_unit, enqueue};
+use super::multi::{as_one_request, enqueue};
 use crate::admission::{Source, admit, permissions};
 use crate::batch::Batch;
 use crate::clients::outstanding::Order;
@@ -22,7 +22,7 @@ use crate::delay::Delay;
 use crate::forward::{self, batching};
 use crate::local::transaction::Opening;
 use crate::node::Node;
-use crate::offload::{self, run_aside};
+use crate::offload::{self, run_offloaded};
 use crate::pipeline::prefetch::{Prepared, locate};
 use crate::pipeline::{FrontEnd, flush};
 use crate::reply::{write_error, write_failure};
@@ -113,9 +113,9 @@ impl Context<'_> {
             });
         }
         if multi::is_exec(spec)
-            && let Some(unit) = as_unit(node, session, self.batch)
+            && let Some(transaction) = as_one_request(node, session, self.batch)
         {
-            return Break(self.execute_as_unit(call, unit.request()));
+            return Break(self.execute_as_one_request(call, transaction.request()));
         }
         if !session.outstanding.batches.is_empty()
             && batching::add_next_read(node, session, (spec, request), self.batch, self.out.len())
@@ -138,12 +138,15 @@ impl Context<'_> {
 
     /// Executes an `EXEC` as the request that has all its commands, so that it shares messages and commits with other requests.
     #[inline(never)]
-    fn execute_as_unit(&mut self, exec: Found<'_>, unit: Request<'_>) -> Outcome {
-        let unit = (table::find(unit).expect("a cluster has this command"), unit);
+    fn execute_as_one_request(&mut self, exec: Found<'_>, transaction: Request<'_>) -> Outcome {
+        let transaction = (
+            table::find(transaction).expect("a cluster has this command"),
+            transaction,
+        );
         let (queue, began) = (self.session.queue.take(), self.batch.ticks);
         let forwarded = self.session.outstanding.forwarded();
-        let outcome = match self.dispatch(unit) {
-            Continue(here) => self.execute_here(unit, here.as_ref(), None),
+        let outcome = match self.dispatch(transaction) {
+            Continue(here) => self.execute_here(transaction, here.as_ref(), None),
             Break(outcome) => outcome,
         };
         if let Outcome::Later(_) = outcome {
@@ -438,7 +441,7 @@ pub(crate) fn is_http(request: Request<'_>) -> bool {
 /// Makes an attempt on another thread, with a reply of at most `reply_limit` bytes.
 ///
 /// # Errors
-/// As for [`run_aside`]. The request is gone then, too.
+/// As for [`run_offloaded`]. The request is gone then, too.
 pub async fn attempt_offloaded(
     node: &Arc<Node>,
     lent: (&mut Session, &mut Vec<u8>),
@@ -457,7 +460,7 @@ pub async fn attempt_offloaded(
         });
         (outcome, owned)
     };
-    let (outcome, owned) = run_aside(node, lent, (needs, Bytes::new()), work).await?;
+    let (outcome, owned) = run_offloaded(node, lent, (needs, Bytes::new()), work).await?;
     *request = owned;
     Ok(outcome)
 }

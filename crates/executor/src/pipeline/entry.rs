@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use crate::batch::Batch;
-use crate::call::offload_policy::Haste;
+use crate::call::offload_policy::OffloadPolicy;
 use crate::context::Context;
 use crate::delay::Delay;
 use crate::forward::batching;
@@ -155,11 +155,12 @@ pub fn begin<'a>(
     replies: &'a mut Replies,
 ) -> Option<BoxFuture<'a, ()>> {
     // Forwarded requests are offloaded by their front end, which keeps their order.
-    let haste = match session.origin.forwarded || matches!(pipeline.caller, Caller::Replay(..)) {
-        true => Haste::None,
-        false => Haste::offloading(),
-    };
-    let earlier = std::mem::replace(&mut session.haste, haste);
+    let offload_policy =
+        match session.origin.forwarded || matches!(pipeline.caller, Caller::Replay(..)) {
+            true => OffloadPolicy::Never,
+            false => OffloadPolicy::offloading(),
+        };
+    let earlier = std::mem::replace(&mut session.offload_policy, offload_policy);
     session.outstanding.awaited_wakeups = 0;
     session.follower_reads = match pipeline.turn {
         // The caller's next pipeline would overtake a read that waits for a read index.
@@ -276,8 +277,8 @@ impl Execution<'_, '_> {
     }
 
     /// Gives the session its earlier haste back. The replies are the caller's from now on.
-    fn end(&mut self, node: &Node, haste: Haste) {
-        self.session.haste = haste;
+    fn end(&mut self, node: &Node, offload_policy: OffloadPolicy) {
+        self.session.offload_policy = offload_policy;
         self.session.outstanding.timer.stop(node);
         self.session.outstanding.memory.release();
     }

@@ -187,7 +187,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         };
         // The transaction can't borrow from the session, which its requests use.
         let payload = payload.get_or_insert_with(|| std::mem::take(&mut cx.session.payload));
-        self.execute_neighbours(keyed, here, payload)
+        self.execute_write_group(keyed, here, payload)
     }
 
     #[inline(always)]

@@ -10,7 +10,7 @@ use crate::batch::Batch;
 use crate::node::Node;
 use crate::routing::batching;
 use crate::routing::router::check_queued;
-use crate::session::multi::{Queued, database_in, encode_unit};
+use crate::session::multi::{Queued, database_in, encode_transaction};
 use crate::session::{ReplyMode, Session};
 use crate::spec::{Databases, Flags, Handler};
 use crate::table::Command;
@@ -52,7 +52,11 @@ pub fn enqueue(
 
 /// Returns the [`UNIT`] whose reply is that of the session's `EXEC`. That takes one leader for all keys, and only commands on
 /// keys that leave nothing to do for the client's node.
-pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<OwnedRequest> {
+pub(crate) fn as_one_request(
+    node: &Node,
+    session: &Session,
+    batch: &Batch,
+) -> Option<OwnedRequest> {
     let ((routes, _), queue) = (batch.routes.as_ref()?, session.queue.as_ref()?);
     let is_on_keys = |it: &Queued| {
         matches!(it.spec().handler, Handler::Data(_))
@@ -62,10 +66,10 @@ pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<O
     };
     let (database, leaders) = (
         session.origin.database,
-        &node.replication()?.ordered.leaders,
+        &node.replication()?.linearizable.leaders,
     );
     let is_plain = routes.is_one_keyspace(database)
-        && !node.engine.store().is_merging()
+        && !node.engine.store().has_eventual_databases()
         && !batch.config.redirects()
         && session.tracking.is_none()
 && session.watched.iter().all(|it| it.database == database)
@@ -75,5 +79,5 @@ pub(crate) fn as_unit(node: &Node, session: &Session, batch: &Batch) -> Option<O
         && (queue.flags().is_write() || leaders.is_ready(PartitionId(0)))
         && queue.bytes < batching::BYTES_MAX
         && queue.commands.iter().all(is_on_keys);
-    is_plain.then(|| encode_unit(&session.watched, &queue.commands))
+    is_plain.then(|| encode_transaction(&session.watched, &queue.commands))
 }

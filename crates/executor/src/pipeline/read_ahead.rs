@@ -32,7 +32,7 @@ pub fn add_request(
     let (store, mut has_room) = (node.engine.store(), true);
     let mut visit = |database: DatabaseId, key: &[u8], is_read: IsRead| {
         if let Some(mut partition) = store.try_lock(store.partition_of(key)) {
-            partition.show(partition.half_of(database));
+            partition.show(partition.mode_of(database));
             // Requests on other partitions are usually forwarded.
             if partition.is_led() {
                 let entry = partition.find(database, key, 0);

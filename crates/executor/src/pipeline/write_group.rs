@@ -7,7 +7,7 @@ use coterie_engine::{Scope, Transaction};
 use coterie_protocol::{PartitionId, Request};
 
 use super::{FrontEnd, Next, Run};
-use crate::admission::admits_neighbour;
+use crate::admission::admits_to_write_group;
 use crate::context::Found;
 use crate::local::Data;
 use crate::local::step::Step;
@@ -18,7 +18,7 @@ use crate::routing::reroute;
 use crate::routing::router::{Here, may_execute};
 use crate::session::{ReplyMode, Session};
 use crate::table::Command;
-use crate::{Call, Categories, CommandResult, Flags, Handler, Haste, Locks, Patience};
+use crate::{Call, Categories, CommandResult, Flags, Handler, Locks, OffloadPolicy, Patience};
 
 /// Size of the longest neighbour, with a byte for each argument. It is far from that of a long command.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
@@ -31,7 +31,7 @@ pub(super) fn may_share(session: &Session) -> bool {
     session.queue.is_none()
         && session.tracking.is_none()
         && session.reply_mode == ReplyMode::On
-        && !matches!(session.haste, Haste::Aside(_))
+        && !matches!(session.offload_policy, OffloadPolicy::Offloaded(_))
         && !session.reads_under_locks()
 }
 
@@ -71,7 +71,7 @@ impl<'r> Keyed<'r> {
 impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
     /// Executes a request that is admitted and routed, and those behind it that can share its transaction.
     #[inline(always)]
-    pub(super) fn execute_neighbours(
+    pub(super) fn execute_write_group(
         &mut self,
         mut current: Keyed<'a>,
         here: Here<'_>,
@@ -174,10 +174,10 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         let repeats = std::ptr::eq(done.command, next.command);
         let joins = matches!(self.begin(), Next::Execute)
             && (repeats || may_execute(transaction, here, true))
-            && admits_neighbour(&self.cx, next.call(), repeats, transaction.changed_bytes());
+            && admits_to_write_group(&self.cx, next.call(), repeats, transaction.changed_bytes());
         joins.then(|| {
             self.cx.session.last_command = next.command.spec.name;
-            transaction.begin_neighbour();
+            transaction.begin_in_write_group();
             self.cx.out.len()
         })
     }

@@ -2,7 +2,7 @@
 
 use coterie_protocol::{DatabaseId, PartitionId, Request};
 use coterie_replication::{Operation, Peer, Replication, Routes};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 
 use crate::call::size::request_bytes;
 use crate::session::Session;
@@ -33,7 +33,7 @@ pub(crate) fn takes(
         && (session.request.operation.as_ref()).is_none_or(Operation::is_of_client)
         && request_bytes(request) < BYTES_MAX
         && replication.is_leader(partition, peer)
-        && replication.half_of(partition, origin.database) == Half::Ordered
+        && replication.mode_of(partition, origin.database) == ConsistencyMode::Linearizable
         && (batches.any(|it| it.peer.index == peer.index)
             || (peer.link()).is_some_and(|it| it.is_up()))
 }

@@ -75,7 +75,7 @@ pub fn takes_over(node: &Node, origin: &Origin, request: Request<'_>) -> bool {
     // A cluster client can't choose the linked keys of a command, so those work in spite of redirects.
     let has_links = || {
         table::find(request)
-            .is_ok_and(|it| matches!(it.spec.handler, Handler::Data(_) | Handler::Unit(_)))
+            .is_ok_and(|it| matches!(it.spec.handler, Handler::Data(_) | Handler::Transaction(_)))
     };
     !origin.forwarded
         && (is_available_in(node, origin.database)

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use coterie_base::events::EventClasses;
 use coterie_cluster::topology::Quorum;
 use coterie_config::Config;
+use coterie_consensus::Term;
 use coterie_engine::Transaction;
-use coterie_order::Term;
 use coterie_protocol::{PartitionId, Request};
 use coterie_replication::commit::waiters::Ticket;
 use coterie_replication::linearizable::{Asked, Leader, ReadIndex};
 use coterie_replication::{Replication, Routes};
-use coterie_store::{Half, Partition};
+use coterie_store::{ConsistencyMode, Partition};
 
 use super::Routed;
 use super::router::Levels;
@@ -91,7 +91,7 @@ pub(crate) fn suits(node: &Node, routes: &Routes, session: &Session, config: &Co
 /// Returns whether an earlier request of a client may not have taken effect yet (F5).
 #[inline]
 fn follows_open_request(session: &Session) -> bool {
-    coterie_base::test_hooks::plant!(OvertakesOwnWrite, return false);
+    coterie_base::test_hooks::inject_bug!(OvertakesOwnWrite, return false);
     session.outstanding.orders_commands() || !session.outstanding.changed.is_empty()
 }
 
@@ -112,15 +112,16 @@ pub(super) fn route(
     }
     let mut partitions = spec.keys.of(request).map(|key| store.partition_of(key));
     let (partition, database) = (partitions.next()?, session.origin.database);
-    let term = replication.ordered.leaders.term(partition);
+    let term = replication.linearizable.leaders.term(partition);
     let is_one_key = has_no_more_keys(partitions);
     let is_wanted = term != Term::ZERO
-        && Some(term.leader()) != replication.actor()
+        && Some(term.leader()) != replication.incarnation()
         && request.len() <= ARGUMENTS_MAX
         && suits(node, routes, session, &batch.config)
         && !accepts_stale(routes, session)
         && routes.route(partition).is_local(&routes.policy(database))
-        && (!store.is_merging() || replication.half_of(partition, database) == Half::Ordered)
+        && (!store.has_eventual_databases()
+            || replication.mode_of(partition, database) == ConsistencyMode::Linearizable)
         && (is_one_key || term.is_grouped() && routes.is_one_keyspace(database));
     if !is_wanted {
         return None;
@@ -135,7 +136,9 @@ pub(super) fn route(
         let Leader::Peer(leader) = replication.leader(partition) else {
             return None;
         };
-        match (leader.actor() == term.leader()).then(|| replication.read_index(&leader, ticket))? {
+        match (leader.incarnation() == term.leader())
+            .then(|| replication.read_index(&leader, ticket))?
+        {
             Asked::Answered(index) => batch.read_index = Some(index),
             Asked::Pending => return Some(Routed::Later(Delay::ReadIndex(leader, ticket))),
             Asked::Unavailable => return None,
@@ -156,7 +159,7 @@ pub(super) fn route(
 /// Returns whether a read has no key after its first. Outside a group, only the leader reads several together (F7).
 #[inline]
 fn has_no_more_keys(mut others: impl Iterator<Item = PartitionId>) -> bool {
-    coterie_base::test_hooks::plant!(ReadsPastLaterIntents, return true);
+    coterie_base::test_hooks::inject_bug!(ReadsPastLaterIntents, return true);
     others.next().is_none()
 }
 
@@ -170,7 +173,7 @@ pub(crate) fn has_index(batch: &Batch, ticket: Ticket, partition: PartitionId) -
 /// Returns the time at which a read sees its keys, in Unix milliseconds (F3).
 #[inline]
 pub(crate) fn time_of(freshness: Freshness, batch: &Batch) -> u64 {
-    coterie_base::test_hooks::plant!(ReadsByOwnClock, return batch.moment.now_ms);
+    coterie_base::test_hooks::inject_bug!(ReadsByOwnClock, return batch.moment.now_ms);
     match (freshness, &batch.read_index) {
         (Freshness::Linearizable, Some(index)) => index.time_ms,
         _ => batch.moment.now_ms,
@@ -187,9 +190,9 @@ pub(crate) fn may_read<'k>(
 ) -> bool {
     replication.note_follower_read();
     match freshness {
-        Freshness::Committed => transaction
-            .partitions()
-            .all(|it| (it.copy()).is_none_or(|copy| replication.is_known_committed(it.id(), copy))),
+        Freshness::Committed => transaction.partitions().all(|it| {
+            (it.replica()).is_none_or(|copy| replication.is_known_committed(it.id(), copy))
+        }),
         Freshness::Linearizable => index.is_some_and(|index| {
             is_current(replication, index, transaction) && !any_is_due(index, transaction, keys)
         }),
@@ -199,9 +202,9 @@ pub(crate) fn may_read<'k>(
 /// Returns whether the locked partitions have all committed changes, and no others (F2, F4).
 #[inline]
 fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transaction<'_>) -> bool {
-    coterie_base::test_hooks::plant!(ReadsPastIntents, return true);
+    coterie_base::test_hooks::inject_bug!(ReadsPastIntents, return true);
     let is_complete = replication.is_group_complete();
-    !transaction.is_replicated()
+    !transaction.is_eventually_consistent()
         && (transaction.partitions())
             .all(|it| is_permitted(index, it, is_complete) && it.has_room_for_uses())
 }
@@ -209,7 +212,7 @@ fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transa
 /// The same for one partition, given whether this node's replica of the group is complete.
 #[inline]
 pub(super) fn is_permitted(index: &ReadIndex, partition: &Partition, is_complete: bool) -> bool {
-    let both = index.permit(partition.id()).zip(partition.copy());
+    let both = index.permit(partition.id()).zip(partition.replica());
     both.is_some_and(|(it, copy)| it.is_current(copy) && it.is_committed(copy, is_complete))
         && !partition.has_key_locks()
 }
@@ -221,7 +224,7 @@ fn any_is_due<'k>(
     transaction: &Transaction<'_>,
     mut keys: impl Iterator<Item = &'k [u8]>,
 ) -> bool {
-    coterie_base::test_hooks::plant!(ReadsByOwnClock, return false);
+    coterie_base::test_hooks::inject_bug!(ReadsByOwnClock, return false);
     let moment = transaction.moment();
     let by_ms = index.horizon_ms.max(moment.now_ms);
     keys.any(|key| transaction.is_due(moment.database, key, by_ms))

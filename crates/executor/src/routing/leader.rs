@@ -1,7 +1,7 @@
 //! Routes a command to the leader of its partition, and finds the quorum that must acknowledge it.
 
 use coterie_cluster::topology;
-use coterie_order::NodeSet;
+use coterie_consensus::NodeSet;
 use coterie_protocol::{OwnedRequest, PartitionId, Request};
 use coterie_replication::Replication;
 use coterie_replication::linearizable::Leader;
@@ -22,7 +22,7 @@ impl Router<'_> {
         let policy = routes.policy(self.session.origin.database);
         if !accepts_stale(routes, self.session)
             || !routes.route(partition).is_local(&policy)
-            || replication.ordered.leaders.is_ready(partition)
+            || replication.linearizable.leaders.is_ready(partition)
         {
             return None;
         }
@@ -32,7 +32,7 @@ impl Router<'_> {
             ..Levels::default()
         };
         // A plain read is checked under its locks, and routed again if that fails.
-        let copy = || replication.engine.copy_of(partition);
+        let copy = || replication.engine.replica_of(partition);
         (is_plain_read(spec) || replication.is_known_committed(partition, &copy()))
             .then_some(Way::Here(partition, levels))
     }

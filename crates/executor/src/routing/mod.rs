@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_cluster::topology;
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::{PartitionId, Request};
 use coterie_replication::peers::OWN;
 use coterie_replication::{EpochGuard, Peer, Replication, Routes};
@@ -148,7 +148,7 @@ fn route_in_cluster(
         Handler::Deferred(_) if spec.flags.contains(Flags::WRITE) => return Ok(Routed::Here(None)),
         Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
         // Transaction commands route the commands of the transaction themselves.
-        Handler::Unit(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
+        Handler::Transaction(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
         _ if session.outstanding.orders_commands() && may_affect_requests(spec) => {
             return Ok(Routed::Later(Delay::EarlierReplies));
         }
@@ -293,12 +293,12 @@ fn as_leader(
         && matches!(spec.handler, Handler::Data(_))
         && !spec.locks.is_all()
         && !session.outstanding.orders_commands()
-        && !store.is_merging();
+        && !store.has_eventual_databases();
     let index = spec.keys.single().filter(|_| is_usual)?;
     let partition = partition.or_else(|| Some(store.partition_of(request.get(index)?)))?;
-    let term = replication.ordered.leaders.term(partition);
-    let leads = replication.ordered.leaders.is_ready(partition)
-        && Some(term.leader()) == replication.actor();
+    let term = replication.linearizable.leaders.term(partition);
+    let leads = replication.linearizable.leaders.is_ready(partition)
+        && Some(term.leader()) == replication.incarnation();
     // Otherwise the write may have to be refused.
     let has_replicas = || (replication.peers).were_live(routes.route(partition).all_holders());
     (leads && (!writes || has_replicas())).then_some((partition, term))
@@ -318,7 +318,7 @@ fn may_wait(
     let sets = routes.route(partition).sets();
     let has_majority = sets.have_majority(replication.peers.in_reach(sets.all()));
     let lacking_for = replication
-        .ordered
+        .linearizable
         .leaders
         .lacks_majority(partition, !has_majority);
     lacking_for < HOPELESS_AFTER + replication.transport.round_trips(4)
@@ -349,7 +349,7 @@ fn is_connecting(
         && session.request.waits < LEADER_WAITS_MAX
         && holders & OWN == 0
         && Status::of(&reply::error(session.origin.resp, &error.to_line())).lacks_quorum()
-        && (replication.ordered.leaders.term(partition) == Term::ZERO
+        && (replication.linearizable.leaders.term(partition) == Term::ZERO
             || replication.peers.all().iter().any(is_unreached))
 }
 

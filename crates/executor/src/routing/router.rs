@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use coterie_base::databases::Databases;
 use coterie_cluster::topology::Policy;
+use coterie_consensus::Term;
 use coterie_engine::Transaction;
-use coterie_order::Term;
 use coterie_protocol::{PartitionId, Request, Slot};
 use coterie_replication::peers::OWN;
 use coterie_replication::routes::{self, Route, Routes, WriteQuorums};
 use coterie_replication::{Peer, Quorum, Replication};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 
 use super::distributed;
 use super::follower::Freshness;
@@ -78,7 +78,8 @@ pub(crate) fn may_execute(transaction: &Transaction<'_>, here: Here<'_>, writes:
         Some(_) => return true,
     };
     (!writes && here.is_none())
-        || transaction.is_replicated() == merges && (transaction.is_led() || merges && !writes)
+        || transaction.is_eventually_consistent() == merges
+            && (transaction.is_led() || merges && !writes)
 }
 
 /// Returns whether a request that is executed here may lock any partition: on a single node, or at the leader of a group.
@@ -136,9 +137,11 @@ impl Router<'_> {
             return self.route_across(spec, partition);
         }
         let reads = !spec.flags.is_write()
-            && !matches!(spec.handler, Handler::Script(_) | Handler::Unit(_))
+            && !matches!(spec.handler, Handler::Script(_) | Handler::Transaction(_))
             && !spec.flags.contains(Flags::BEFORE_WRITE);
-        let way = if self.half(partition) == Half::Ordered || spec.flags.is_for_leader() {
+        let way = if self.mode(partition) == ConsistencyMode::Linearizable
+            || spec.flags.is_for_leader()
+        {
             let stale = reads.then(|| self.route_stale(spec, partition)).flatten();
             stale.map_or_else(|| self.route_led(partition, reads), Ok)
         } else if is_spread {
@@ -200,7 +203,7 @@ impl Router<'_> {
                 .iter()
                 .all(is_one)
         };
-        let term = self.replication.ordered.leaders.term(PartitionId(0));
+        let term = self.replication.linearizable.leaders.term(PartitionId(0));
         is_one(self.session.origin.database)
             // Leaders may take long to gather, and serve as in the sharded layout until then.
             && (term.is_grouped() || term == Term::ZERO)
@@ -248,13 +251,13 @@ impl Router<'_> {
     }
 
     /// Returns how the session's database is kept in a partition.
-    fn half(&self, partition: PartitionId) -> Half {
+    fn mode(&self, partition: PartitionId) -> ConsistencyMode {
         let is_held = self.routes.route(partition).all_holders() & OWN != 0;
-        if is_held && !self.node.engine.store().is_merging() {
-            return Half::Ordered;
+        if is_held && !self.node.engine.store().has_eventual_databases() {
+            return ConsistencyMode::Linearizable;
         }
         self.replication
-            .half_of(partition, self.session.origin.database)
+            .mode_of(partition, self.session.origin.database)
     }
 
     fn policy(&self) -> Policy {
@@ -335,9 +338,9 @@ impl Router<'_> {
     /// # Errors
     /// Too few replicas are live, or another node must coordinate the write.
     pub(crate) fn partition_write(&self, partition: PartitionId) -> Result<Levels, CommandError> {
-        let way = match self.half(partition) {
-            Half::Ordered => self.route_led(partition, false),
-            Half::Merging => self.route_write(partition, true),
+        let way = match self.mode(partition) {
+            ConsistencyMode::Linearizable => self.route_led(partition, false),
+            ConsistencyMode::Eventual => self.route_write(partition, true),
         };
         match way? {
             Way::Here(_, levels) => Ok(levels),

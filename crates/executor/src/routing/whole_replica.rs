@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_order::Committed;
+use coterie_consensus::Committed;
 use coterie_protocol::PartitionId;
 use coterie_replication::Replication;
 use coterie_replication::commit::waiters::Ticket;
@@ -58,7 +58,7 @@ impl<'n> WholeReplica<'n> {
             return false;
         };
         let (routes, database) = (replication.routes(), session.origin.database);
-        replication.ordered.leaders.term(FIRST).is_grouped()
+        replication.linearizable.leaders.term(FIRST).is_grouped()
             && routes.is_one_keyspace(database)
             && routes.route(FIRST).is_local(&routes.policy(database))
             && !matches!(session.follower_reads, FollowerReads::Forwarded)
@@ -112,7 +112,7 @@ impl<'n> WholeReplica<'n> {
             self.node.engine.store(),
             self.replication.is_group_complete(),
         );
-        !store.is_merging()
+        !store.has_eventual_databases()
             && store.ids().all(|id| {
                 let partition = store.lock_briefly(id);
                 partition.is_some_and(|it| follower::is_permitted(&self.index, &it, is_complete))

@@ -80,10 +80,10 @@ fn alike(node: &Node, databases: &Databases) -> Vec<Vec<DatabaseId>> {
     let mut passes: Vec<(Option<Policy>, Vec<DatabaseId>)> = Vec::new();
     for database in databases.iter() {
         let policy = routes.as_ref().map(|routes| routes.policy(database));
-        let merging = policy.filter(Policy::merges);
-        match passes.iter_mut().find(|pass| pass.0 == merging) {
+        let eventual = policy.filter(Policy::merges);
+        match passes.iter_mut().find(|pass| pass.0 == eventual) {
             Some(pass) => pass.1.push(database),
-            None => passes.push((merging, vec![database])),
+            None => passes.push((eventual, vec![database])),
         }
     }
     // Leaders first: without a majority, the flush is then refused before anything is cleared (I3).
@@ -161,9 +161,9 @@ async fn clear_when_free(
 /// Returns the databases to clear in a partition, in groups that are kept in the same way.
 fn groups(node: &Node, partition: PartitionId, databases: &Databases) -> Vec<Databases> {
     let (merged, _) = node.engine.modes_in(partition);
-    let ordered = databases.without(&merged);
-    let merged = databases.without(&ordered);
-    [ordered, merged]
+    let linearizable = databases.without(&merged);
+    let merged = databases.without(&linearizable);
+    [linearizable, merged]
         .into_iter()
         .filter(|group| !group.is_empty())
         .collect()

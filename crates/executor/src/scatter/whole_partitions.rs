@@ -8,7 +8,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_replication::linearizable::Leader;
 use coterie_replication::routes::{Route, Routes};
 use coterie_replication::{Peer, Replication};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use super::flush::Pass;
@@ -90,11 +90,12 @@ impl WholePartitions {
 
     /// Returns whether the leader of this partition answers a read for all, as that of their group.
     pub(crate) fn has_one_leader(&self, partition: PartitionId) -> bool {
-        let is_grouped = |it: &Arc<Replication>| it.ordered.leaders.term(partition).is_grouped();
+        let is_grouped =
+            |it: &Arc<Replication>| it.linearizable.leaders.term(partition).is_grouped();
         self.pass.is_none()
             && !self.takes_any
             && self.routes.is_one_keyspace(self.database)
-            && !self.node.engine.store().is_merging()
+            && !self.node.engine.store().has_eventual_databases()
             && self.node.replication().is_some_and(is_grouped)
     }
 
@@ -109,7 +110,7 @@ impl WholePartitions {
         replication.review_group();
         route.is_local(&self.policy)
             && stays_so()
-            && replication.is_known_committed(partition, &replication.engine.copy_of(partition))
+            && replication.is_known_committed(partition, &replication.engine.replica_of(partition))
     }
 
     /// Returns whether the client accepts data that lacks recent writes.
@@ -124,7 +125,8 @@ impl WholePartitions {
             if let Some(replication) = self.leaders(partition)
                 && let Leader::Own(term) = replication.leader(partition)
             {
-                let holds = (replication.ordered.leaders).has_lease(partition, term, called_ns)
+                let holds = (replication.linearizable.leaders)
+                    .has_lease(partition, term, called_ns)
                     || replication.confirm_lease(partition, term, deadline).await;
                 // No other node can take over any partition of a group without this one (G2).
                 if !holds || term.is_grouped() {
@@ -137,8 +139,8 @@ impl WholePartitions {
 
     /// Returns whether this node has lost none of the partitions that it was to answer for as their leader.
     pub fn is_still_here(&self, partitions: &[PartitionId]) -> bool {
-        let mut ordered = partitions.iter().filter(|id| self.leaders(**id).is_some());
-        self.leads_group() || ordered.all(|id| self.is_here(*id))
+        let mut linearizable = partitions.iter().filter(|id| self.leaders(**id).is_some());
+        self.leads_group() || linearizable.all(|id| self.is_here(*id))
     }
 
     /// Returns what knows the leader of a partition, if the database has one there: only the leader knows everything.
@@ -188,9 +190,10 @@ pub(crate) fn needs_leader(
     selected: DatabaseId,
     pass: Option<&Pass>,
 ) -> bool {
-    let is_ordered = |database| replication.half_of(partition, database) == Half::Ordered;
+    let is_linearizable_replica =
+        |database| replication.mode_of(partition, database) == ConsistencyMode::Linearizable;
     match pass {
-        Some(pass) => pass.cleared.iter().any(is_ordered),
-        None => is_ordered(selected),
+        Some(pass) => pass.cleared.iter().any(is_linearizable_replica),
+        None => is_linearizable_replica(selected),
     }
 }

@@ -24,7 +24,7 @@ impl FollowerReads {
 
     /// Notes a request that may take effect on another node. Later reads need a read index from after it (F5).
     pub(crate) fn interrupt(&mut self) {
-        coterie_base::test_hooks::plant!(OvertakesOwnWrite, return);
+        coterie_base::test_hooks::inject_bug!(OvertakesOwnWrite, return);
         if let FollowerReads::Asked(_) | FollowerReads::Queried(_) = self {
             self.renew();
         }

@@ -16,7 +16,7 @@ use coterie_disk::wal::LogOffset;
 use coterie_protocol::{DatabaseId, PartitionId, Request, RespVersion};
 use coterie_replication::Operation;
 
-use crate::call::offload_policy::Haste;
+use crate::call::offload_policy::OffloadPolicy;
 use crate::clients::Client;
 use crate::clients::outstanding::Outstanding;
 use crate::messaging::monitor::Monitor;
@@ -81,7 +81,7 @@ pub struct Session {
     /// Scratch space for a transaction's effects.
     pub payload: Vec<u8>,
     /// Whether its requests may take their time.
-    pub haste: Haste,
+    pub offload_policy: OffloadPolicy,
     /// The backup that it reads; `None` if it makes none.
     pub backup: Option<Arc<Reading>>,
     /// Its state as a Redis replica; `None` before `REPLCONF`, `PSYNC` or `SYNC`.
@@ -165,7 +165,7 @@ impl Session {
             writes_elsewhere: false,
             close_after_reply: false,
             payload: Vec::new(),
-            haste: Haste::None,
+            offload_policy: OffloadPolicy::Never,
             backup: None,
             handshake: None,
         }
@@ -387,7 +387,7 @@ impl Session {
             request: _,
             follower_reads: _,
             payload: _,
-            haste: _,
+            offload_policy: _,
         } = self;
         PackedSession {
             origin,

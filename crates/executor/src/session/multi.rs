@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
-use coterie_protocol::internal::unit::Unit;
+use coterie_protocol::internal::transaction::TransactionRequest;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId, Request};
 
@@ -129,7 +129,7 @@ pub fn is_queued(session: &Session, spec: &CommandSpec) -> bool {
 
 /// Returns whether a command executes the queued ones.
 pub(crate) fn is_exec(spec: &CommandSpec) -> bool {
-    spec.flags.contains(Flags::ENDS_MULTI) && matches!(spec.handler, Handler::Unit(_))
+    spec.flags.contains(Flags::ENDS_MULTI) && matches!(spec.handler, Handler::Transaction(_))
 }
 
 /// Returns the flags of everything that a command executes: for `EXEC`, including those of the queued commands.
@@ -162,27 +162,27 @@ pub fn refused(
     None
 }
 
-/// Command that executes a transaction in a cluster. Its arguments are a [`Unit`] and then all keys.
+/// Command that executes a transaction in a cluster. Its arguments are a [`TransactionRequest`] and then all keys.
 pub const UNIT: &str = "coterie.unit";
 
 /// Returns whether a command is the [`UNIT`].
-pub(crate) fn is_unit(spec: &CommandSpec) -> bool {
-    spec.flags.contains(Flags::INTERNAL) && matches!(spec.handler, Handler::Unit(_))
+pub(crate) fn is_transaction(spec: &CommandSpec) -> bool {
+    spec.flags.contains(Flags::INTERNAL) && matches!(spec.handler, Handler::Transaction(_))
 }
 
 /// Returns whether a request is a [`UNIT`].
-pub(crate) fn is_unit_request(request: Request<'_>) -> bool {
-    table::find(request).is_ok_and(|it| is_unit(it.spec))
+pub(crate) fn is_transaction_request(request: Request<'_>) -> bool {
+    table::find(request).is_ok_and(|it| is_transaction(it.spec))
 }
 
 /// Returns the commands of a [`UNIT`]; `None` for any other request.
-pub fn commands_of_unit(request: Request<'_>) -> Option<Vec<OwnedRequest>> {
+pub fn commands_of_transaction(request: Request<'_>) -> Option<Vec<OwnedRequest>> {
     let encoded = request
         .get(1)
         .filter(|_| request.name() == UNIT.as_bytes())?;
-    let unit = Unit::decode(encoded).ok()?;
+    let transaction = TransactionRequest::decode(encoded).ok()?;
     Some(Vec::from_iter(
-        unit.requests.iter().map(|it| OwnedRequest::new(it)),
+        transaction.requests.iter().map(|it| OwnedRequest::new(it)),
     ))
 }
 
@@ -190,29 +190,32 @@ impl Session {
     /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] that was made of its `EXEC`.
     pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {
         let mut session = Session::for_part(origin.clone());
-        session.origin.internal |= is_unit_request(request);
+        session.origin.internal |= is_transaction_request(request);
         session
     }
 }
 
 /// Returns the [`UNIT`] of one command, in which that does not block.
-pub(crate) fn unit_of(command: &'static Command, request: OwnedRequest) -> OwnedRequest {
-    encode_unit(&[], &[Queued { command, request }])
+pub(crate) fn transaction_request(
+    command: &'static Command,
+    request: OwnedRequest,
+) -> OwnedRequest {
+    encode_transaction(&[], &[Queued { command, request }])
 }
 
-pub(crate) fn encode_unit(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
+pub(crate) fn encode_transaction(watched: &[Watched], commands: &[Queued]) -> OwnedRequest {
     // A key without a fingerprint is not watched, since its `WATCH` has failed.
     let watched = watched
         .iter()
         .filter_map(|it| Some((&it.key[..], it.seen.fingerprint()?)));
     let requests = commands.iter().map(|it| it.request().iter().collect());
-    let unit = Unit {
+    let transaction = TransactionRequest {
         watched: watched.collect(),
         requests: requests.collect(),
     };
-    let encoded = unit.encode();
+    let encoded = transaction.encode();
     let mut words = vec![UNIT.as_bytes(), &encoded];
-    words.extend(unit.watched.iter().map(|it| it.0));
+    words.extend(transaction.watched.iter().map(|it| it.0));
     words.extend(
         commands
             .iter()

@@ -16,7 +16,7 @@ use coterie_config::Config;
 use coterie_lua::functions::FunctionFlags;
 use coterie_protocol::Request;
 
-use crate::local::transaction::{Opening, Unit};
+use crate::local::transaction::{ClientTransaction, Opening};
 use crate::node::Node;
 use crate::{Call, CommandError, CommandResult, Control, Deferred};
 
@@ -54,7 +54,7 @@ pub enum Handler {
     /// As `Control`, but returns a future in place of a reply if it needs the cluster, as for agreeing on a change.
     Agreed(fn(&mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError>),
     /// Opens a unit, in which it executes other commands.
-    Unit(UnitHandler),
+    Transaction(TransactionHandler),
     /// Executes other commands in a unit: its own, or the one that it is called in.
     Script(ScriptHandler),
     /// Has only subcommands.
@@ -62,14 +62,14 @@ pub enum Handler {
 }
 
 /// Function that executes a script and writes its reply.
-pub type ScriptHandler = fn(&mut Unit<'_>, Request<'_>, &mut Vec<u8>) -> CommandResult;
+pub type ScriptHandler = fn(&mut ClientTransaction<'_>, Request<'_>, &mut Vec<u8>) -> CommandResult;
 
 /// Function that returns what a script or function declares, given the command's first argument: its text, its digest
 /// or its name. `None` if it declares nothing.
 pub type Declares = fn(&Node, &[u8]) -> Option<FunctionFlags>;
 
 /// Function that executes a command which opens a unit. It writes the reply, or returns it if it is deferred.
-pub type UnitHandler =
+pub type TransactionHandler =
     fn(Opening<'_>, Request<'_>, &mut Vec<u8>) -> Result<Option<Deferred>, CommandError>;
 
 /// Partitions that a data command locks. Other commands lock them only as part of a unit, if they read data.

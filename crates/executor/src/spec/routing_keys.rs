@@ -33,7 +33,7 @@ pub fn routing_keys<'r>(
     let keys = spec.keys.of(request);
     let is_implied = keys.len() == 0
         && uses_any_key(spec)
-        && (store.layout().count() == 1 || store.promised(PartitionId(0)).0.is_grouped());
+        && (store.layout().count() == 1 || store.voted_term(PartitionId(0)).0.is_grouped());
     keys.chain(is_implied.then_some(NO_KEY))
 }
 

@@ -20,7 +20,7 @@ use crate::clients::{Charge, Client};
 use crate::messaging::monitor;
 use crate::node::Node;
 use crate::reply::{error_line, limit};
-use crate::session::multi::is_unit_request;
+use crate::session::multi::is_transaction_request;
 use crate::session::{Origin, Session};
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
 use crate::table::{self, Command};
@@ -93,7 +93,7 @@ pub(crate) fn count_forwarded_errors(
         return;
     }
     let Some(line) = error_line(reply) else {
-        if is_unit_request(request) {
+        if is_transaction_request(request) {
             count_errors_within(node, reply);
         }
         return;

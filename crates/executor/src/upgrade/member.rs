@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_base::cluster_version::ClusterVersion;
 use coterie_base::lock::{Mutex, place};
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::version::DATA_FORMAT;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_protocol::NodeId;
@@ -43,7 +43,7 @@ struct Turn(Mutex<(), { place::TURN }>);
 
 pub fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     endpoints.serve(&STEP, node, |node, _, step| {
-        aside(move || Some(take(&node, step).map_err(|it| it.to_string())))
+        offload(move || Some(take(&node, step).map_err(|it| it.to_string())))
     });
 }
 
@@ -70,7 +70,7 @@ pub(super) fn take(node: &Node, step: Step) -> io::Result<Progress> {
 
 async fn take_here(node: &Arc<Node>, step: Step) -> Result<Progress, Obstacle> {
     let (own, node) = (own_id(node.engine.log().id()), node.clone());
-    let taken = aside(move || take(&node, step)).await;
+    let taken = offload(move || take(&node, step)).await;
     taken.map_err(|error| Obstacle::Unwritable(own, error.to_string()))
 }
 

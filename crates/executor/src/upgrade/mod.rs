@@ -117,7 +117,7 @@ pub fn begin_cluster(node: &Node) -> io::Result<()> {
 /// Asks all members. Returns the state of those that answer, and whether the upgrade may be finalized.
 pub async fn survey(
     node: &Arc<Node>,
-    is_ordered: bool,
+    is_linearizable_replica: bool,
 ) -> Result<(Progress, Result<(), Obstacle>), Obstacle> {
     let is_member = node.agreed.is_begun() || node.is_detached.load(Relaxed);
     if node.is_removed() || is_member && node.replication().is_none() {
@@ -127,7 +127,11 @@ pub async fn survey(
     *node.extensions.get::<Sides>().own.lock() = answered.is_ok().then_some(own);
     Ok((
         own,
-        answered.and(rule::may_prepare(own, linked(node), is_ordered)),
+        answered.and(rule::may_prepare(
+            own,
+            linked(node),
+            is_linearizable_replica,
+        )),
     ))
 }
 

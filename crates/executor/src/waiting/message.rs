@@ -14,7 +14,7 @@ pub enum Verb {
     Await,
     /// Give the place up.
     Leave,
-    /// Pass a request on to the node with this actor, and its answer back.
+    /// Pass a request on to the node with this incarnation, and its answer back.
     Pass,
 }
 

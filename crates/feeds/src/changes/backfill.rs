@@ -1,7 +1,7 @@
 //! Decides which node is asked for history that a leader lacks, and when to give up. No I/O.
 
+use coterie_consensus::Position;
 use coterie_executor::forward::leaders::Host;
-use coterie_order::Position;
 use coterie_protocol::PartitionId;
 
 use super::Cursor;
@@ -91,14 +91,17 @@ impl Backfill {
 
 #[cfg(test)]
 mod tests {
-    use coterie_order::Term;
-    use coterie_protocol::Actor;
+    use coterie_consensus::Term;
+    use coterie_protocol::Incarnation;
 
     use super::*;
 
     #[test]
     fn a_replica_that_is_behind_does_not_end_the_search() {
-        for term in [Term::ZERO.next(Actor(1)), Term::ZERO.next_grouped(Actor(1))] {
+        for term in [
+            Term::ZERO.next(Incarnation(1)),
+            Term::ZERO.next_grouped(Incarnation(1)),
+        ] {
             let at = |end| Position::from_bits((term.to_bits(), end));
             let mut cursor = Cursor::new(0, 2);
             for id in [0, 1].map(PartitionId) {

@@ -1,6 +1,6 @@
 //! How far a consumer has come in each partition.
 
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::Store;
 use coterie_store::effect::{Effect, Effects, Timing, encode_database, encode_expiry, is_expiry};

@@ -13,7 +13,7 @@
 //! | 6 | `Merged` | mark |
 
 use bytes::Bytes;
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use super::{ChangesError, Copied, Mark};

@@ -9,7 +9,7 @@ use coterie_engine::{COORDINATED, Engine, MANY, Modes, RECEIVED, effects_of};
 use coterie_protocol::{DatabaseId, PartitionId, Stamp, Version};
 use coterie_store::effect::{Effect, Stamped, encode_database, encode_expiry, is_expiry};
 use coterie_store::partition::pinned::PinnedQueue;
-use coterie_store::{Entry, Half, Kind, PartitionGuard};
+use coterie_store::{ConsistencyMode, Entry, Kind, PartitionGuard};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -36,9 +36,9 @@ impl Mark {
         if guard.merged().is_empty() {
             return Mark::default();
         }
-        let shown = guard.half();
-        guard.show(Half::Merging);
-        let horizon = guard.stable_horizon();
+        let shown = guard.mode();
+        guard.show(ConsistencyMode::Eventual);
+        let horizon = guard.gc_watermark();
         guard.show(shown);
         Mark::at(engine, horizon, engine.log().appended())
     }
@@ -216,20 +216,24 @@ impl MergedReader {
         if Modes::are_copied_by(record)
             && horizon_of(record.partition).is_some_and(|it| {
                 !store
-                    .lock_merging(record.partition)
+                    .lock_eventual(record.partition)
                     .sees_deletions_after(it)
             })
         {
             return self.lose(record.partition);
         }
-        let (COORDINATED | RECEIVED, Some((actor, effects))) =
+        let (COORDINATED | RECEIVED, Some((incarnation, effects))) =
             (record.kind, effects_of(record.kind, record.payload))
         else {
             return;
         };
         let has_expired = is_expiry(effects);
-        for (database, effect, stamp) in
-            Stamped::new(record.database, Stamp::new(record.version, actor), effects).flatten()
+        for (database, effect, stamp) in Stamped::new(
+            record.database,
+            Stamp::new(record.version, incarnation),
+            effects,
+        )
+        .flatten()
         {
             let only = Some(record.partition).filter(|id| *id != MANY);
             let only = only.or_else(|| Some(store.partition_of(effect.key()?)));
@@ -254,7 +258,7 @@ impl MergedReader {
     ) -> Option<Vec<u8>> {
         // Once the database is linearizable, its values are ahead of the changes that the consumer has yet to get.
         let guard = Some(engine.store().lock_for(partition, database))
-            .filter(|it| it.half() == Half::Merging)?;
+            .filter(|it| it.mode() == ConsistencyMode::Eventual)?;
         let (entry, mut effects) = (
             key.as_ref().and_then(|key| guard.find(database, key, 0)),
             Vec::new(),

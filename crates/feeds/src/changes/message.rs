@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use coterie_consensus::Position;
 use coterie_executor::node::Node;
-use coterie_order::Position;
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::effect::{Effect, Effects};
 use coterie_store::{AccessClock, Checksum, Store};

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{DatabaseId, PartitionId};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

@@ -6,7 +6,7 @@ mod tags;
 use std::future::ready;
 use std::sync::Arc;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_executor::call::interruption::refusal;
 use coterie_executor::node::Node;
 use coterie_executor::reply::limit;
@@ -79,7 +79,7 @@ pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, Command
                 let are_large = answers.are_large;
                 let reply = move || asked.reply(&node, answers, limit::of_clients(&config));
                 return if are_large {
-                    aside(reply).await
+                    offload(reply).await
                 } else {
                     reply()
                 };

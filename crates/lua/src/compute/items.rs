@@ -4,7 +4,7 @@ use coterie_protocol::text::parse_u64;
 use mlua::{Lua, MultiValue, Table};
 
 use super::tape::Tape;
-use crate::binding::{CLOSED, Door, MALFORMED, first_line};
+use crate::binding::{Binding, CLOSED, MALFORMED, first_line};
 use crate::error::Raised;
 use crate::request;
 use crate::watch::Watch;
@@ -67,13 +67,13 @@ impl<'r> Reader<'r> {
 /// Executes a command that reads items. Returns them, their key's version, and whether more follow.
 pub(super) fn read(
     lua: &Lua,
-    door: &Door,
+    binding: &Binding,
     words: &MultiValue,
 ) -> mlua::Result<(Table, Table, bool)> {
     Watch::of(lua).look()?;
     let raised = |text: &str| Raised::reply(lua, text.into());
     let (request, mut reply) = (request::of_words(lua, words)?.map_err(raised)?, Vec::new());
-    let called = door.with(|server| server.call(request.request(), &mut reply));
+    let called = binding.with(|server| server.call(request.request(), &mut reply));
     called.ok_or_else(|| raised(CLOSED))?;
     if let Some((b'-', line, _)) = first_line(&reply) {
         return Err(Raised::reply(lua, line.to_vec()).marked(true).into());

@@ -95,10 +95,10 @@ impl Interpreter {
 }
 
 fn load_prelude(sandbox: &Sandbox) -> mlua::Result<Function> {
-    let (lua, door) = (&sandbox.lua, sandbox.door.clone());
+    let (lua, binding) = (&sandbox.lua, sandbox.binding.clone());
     let host = lua.create_table()?;
     let read =
-        lua.create_function(move |lua, words: MultiValue| items::read(lua, &door, &words))?;
+        lua.create_function(move |lua, words: MultiValue| items::read(lua, &binding, &words))?;
     host.raw_set("read", read)?;
     define(lua, &host, "to_json", |lua, arguments| {
         one(Value::String(to_json(lua, &arguments.get(0))?))

@@ -2,7 +2,7 @@
 
 mod strategies;
 
-use coterie_protocol::{Actor, DatabaseId, Partitions, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Partitions, Version};
 use coterie_store::effect::{Effect, Kind, StringEncoding};
 use coterie_store::{
     AccessClock, Attribute, ConsumerState, Entry, GroupState, PendingState, Producers, Score,
@@ -76,7 +76,7 @@ fn with_entry<R>(value: &Value, look: impl FnOnce(&Entry) -> R) -> R {
         }),
         Value::List(values) => {
             let texts: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
-            let changes = insert_changes(None, 0, &texts, Actor::default());
+            let changes = insert_changes(None, 0, &texts, Incarnation::default());
             changes
                 .iter()
                 .for_each(|change| apply(&change.to_effect(KEY)));

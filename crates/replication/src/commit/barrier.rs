@@ -99,7 +99,7 @@ impl Barrier {
     }
 
     /// Waits also for a quorum of copies of an ordered partition.
-    pub fn add_ordered(&mut self, quorum: Quorum, offset: LogOffset, partition: PartitionId) {
+    pub fn add_linearizable(&mut self, quorum: Quorum, offset: LogOffset, partition: PartitionId) {
         let mut partitions = Partitions::default();
         partitions.add(partition);
         self.add_condition(quorum, offset, partitions);

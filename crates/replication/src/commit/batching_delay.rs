@@ -23,14 +23,14 @@ const AWAITED_TICKS: u8 = 5;
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Thrift {
+pub(crate) struct BatchingDelay {
     /// Spare peers among the first 64.
     spare: AtomicU64,
     needed_until_ns: AtomicU64,
     awaited_ticks: AtomicU8,
 }
 
-impl Thrift {
+impl BatchingDelay {
     pub(crate) fn is_spare(&self, peer: &Peer) -> bool {
         NodeSet::from(self.spare.load(Relaxed)) & peer.bit() != 0
     }
@@ -39,10 +39,10 @@ impl Thrift {
     pub fn acknowledged(&self, peers: &Peers, peer: &Peer, offset: LogOffset) {
         let was_faster = |other: &Peer| {
             other.index != peer.index
-                && (!self.is_spare(other) && other.ordered.acknowledged() >= offset
-                    || other.ordered.delayed_end() >= offset)
+                && (!self.is_spare(other) && other.linearizable.acknowledged() >= offset
+                    || other.linearizable.delayed_end() >= offset)
                 && other.lacks.is_empty()
-                && !other.ordered.is_complete()
+                && !other.linearizable.is_complete()
         };
         if !peers.load().iter().skip(1).any(|other| was_faster(other)) {
             self.spare.fetch_and(!peer.bit() as u64, Relaxed);
@@ -68,7 +68,10 @@ impl Thrift {
         if self.awaited_ticks.load(Relaxed) != AWAITED_TICKS
             && self.awaited_ticks.swap(AWAITED_TICKS, Relaxed) == 0
         {
-            peers.load().iter().for_each(|peer| peer.ordered.notify());
+            peers
+                .load()
+                .iter()
+                .for_each(|peer| peer.linearizable.notify());
         }
         let spare = NodeSet::from(self.spare.load(Relaxed));
         let needs_one = |Condition { quorum, .. }: &Condition| {
@@ -77,7 +80,10 @@ impl Thrift {
         if spare != 0 && conditions.iter().any(needs_one) {
             self.needed_until_ns.store(now_ns() + NEEDED_NS, Relaxed);
             self.spare.store(0, Relaxed);
-            peers.load().iter().for_each(|peer| peer.ordered.notify());
+            peers
+                .load()
+                .iter()
+                .for_each(|peer| peer.linearizable.notify());
         }
     }
 }
@@ -92,19 +98,19 @@ mod tests {
 
     #[test]
     fn the_slower_peer_is_spare_until_it_is_faster_or_needed() {
-        let (peers, thrift) = (Peers::new(NodeId([0; 20])), Thrift::default());
+        let (peers, batching_delay) = (Peers::new(NodeId([0; 20])), BatchingDelay::default());
         let both = [1, 2].map(|number| peers.get_or_add(NodeId([number; 20])).unwrap());
-        let spare = || both.each_ref().map(|peer| thrift.is_spare(peer));
+        let spare = || both.each_ref().map(|peer| batching_delay.is_spare(peer));
         let acknowledge = |order: [usize; 2], offset| {
             for peer in order.map(|index| &both[index]) {
-                peer.ordered.acknowledge(LogOffset::from_u64(offset));
-                thrift.acknowledged(&peers, peer, LogOffset::from_u64(offset));
+                peer.linearizable.acknowledge(LogOffset::from_u64(offset));
+                batching_delay.acknowledged(&peers, peer, LogOffset::from_u64(offset));
             }
         };
         let require = |need| {
             let mut barrier = Barrier::default();
             barrier.add(Quorum::strict(0b111, need), LogOffset::MAX);
-            thrift.require(&peers, barrier.conditions());
+            batching_delay.require(&peers, barrier.conditions());
         };
         acknowledge([0, 1], 10);
         require(2);

@@ -33,7 +33,7 @@ impl Replication {
                 quorum.terms.any_kind = true;
                 barrier.add(quorum, offset);
             }
-            (self.peers.load().iter()).for_each(|peer| peer.ordered.want(offset));
+            (self.peers.load().iter()).for_each(|peer| peer.linearizable.want(offset));
             let until = deadline.min(Instant::now() + ROUTES_CHECK);
             let is_met = self.waiters.wait(&barrier, until).await.is_ok();
             // A peer from which a partition has moved away meanwhile may never have had the write.

@@ -31,7 +31,7 @@ pub use sync::{Answer as SyncAnswer, Request as SyncRequest, run as sync_rounds}
 /// How long other nodes may take to see that this one is there.
 const NOTICED_AFTER: Duration = Duration::from_millis(300);
 
-pub(crate) struct Merging {
+pub(crate) struct Eventual {
     pub receivers: Intakes,
     /// By partition: since when this node may have missed writes of it, in calls of `set_behind`; 0 for in step.
     behind: Box<[AtomicU64]>,
@@ -39,9 +39,9 @@ pub(crate) struct Merging {
     set_behind_at: Mutex<Instant>,
 }
 
-impl Merging {
+impl Eventual {
     pub fn new(partitions: usize) -> Self {
-        Merging {
+        Eventual {
             receivers: Intakes::default(),
             behind: (0..partitions).map(|_| AtomicU64::new(1)).collect(),
             behind_marks: AtomicU64::new(1),
@@ -57,19 +57,19 @@ impl Replication {
     }
 
     fn behind_since(&self, partition: PartitionId) -> Option<u64> {
-        let mark = self.merging.behind[partition.index()].load(Ordering::Acquire);
+        let mark = self.eventual.behind[partition.index()].load(Ordering::Acquire);
         (mark > 0).then_some(mark)
     }
 
     /// This node may miss writes from now on.
     fn set_behind(&self, partition: PartitionId) {
-        let mark = self.merging.behind_marks.fetch_add(1, Ordering::Relaxed) + 1;
-        self.merging.behind[partition.index()].store(mark, Ordering::Release);
+        let mark = self.eventual.behind_marks.fetch_add(1, Ordering::Relaxed) + 1;
+        self.eventual.behind[partition.index()].store(mark, Ordering::Release);
     }
 
     /// This node may have missed anything.
     pub(crate) fn set_all_behind(&self) {
-        *self.merging.set_behind_at.lock() = Instant::now();
+        *self.eventual.set_behind_at.lock() = Instant::now();
         for (partition, _) in self.routes().partitions() {
             self.set_behind(partition);
         }
@@ -78,12 +78,12 @@ impl Replication {
     /// Whether nothing could be missed for so long that all others have noticed this node: who stood in for it as the
     /// first replica does not any more, and has its last writes acknowledged.
     fn has_been_in_touch(&self) -> bool {
-        self.merging.set_behind_at.lock().elapsed() > NOTICED_AFTER + self.transport.round_trips(4)
+        self.eventual.set_behind_at.lock().elapsed() > NOTICED_AFTER + self.transport.round_trips(4)
     }
 
     /// This node may miss what a peer writes.
     pub(crate) fn set_behind_with(&self, peer: &Peer) {
-        *self.merging.set_behind_at.lock() = Instant::now();
+        *self.eventual.set_behind_at.lock() = Instant::now();
         for (partition, route) in self.routes().partitions() {
             if route.all_holders() & peer.bit() != 0 {
                 self.set_behind(partition);
@@ -93,7 +93,7 @@ impl Replication {
 
     /// It agrees with a quorum, and was not set behind again since the mark.
     fn caught_up(&self, partition: PartitionId, mark: u64) {
-        let _ = self.merging.behind[partition.index()].compare_exchange(
+        let _ = self.eventual.behind[partition.index()].compare_exchange(
             mark,
             0,
             Ordering::AcqRel,
@@ -101,12 +101,12 @@ impl Replication {
         );
     }
 
-    pub(crate) fn received_for_merging(self: &Arc<Self>, message: Message) {
+    pub(crate) fn received_for_eventual(self: &Arc<Self>, message: Message) {
         if let (Service::Records, _) | (Service::DurableRecords, None) =
             (message.service, message.call)
         {
             return self
-                .merging
+                .eventual
                 .receivers
                 .pass::<receive::Receiver>(self, message);
         }
@@ -136,7 +136,7 @@ impl Replication {
         }
     }
 
-    pub(crate) fn pushed_for_merging(&self, peer: &Peer, service: Service, body: &[u8]) {
+    pub(crate) fn pushed_for_eventual(&self, peer: &Peer, service: Service, body: &[u8]) {
         let from = peer.id;
         match service {
             Service::Acknowledge => match wire::read_acknowledgement(body) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{CallError, CallId, Inbound, Service};
 use coterie_disk::wal::{Durability, LogOffset};
 use coterie_engine::tiering::preloading::Missing;
@@ -239,7 +239,7 @@ impl Replication {
         tokio::spawn(async move {
             if compared.is_ok() && !missing.is_empty() {
                 let _loaded = missing.load(&engine).await;
-                compared = aside(move || replication.answer_digests(&body)).await;
+                compared = offload(move || replication.answer_digests(&body)).await;
             }
             let Ok(Compared { answer, synced }) = compared else {
                 tracing::debug!(peer = %from.node(), "comparison refused");
@@ -278,7 +278,7 @@ impl Replication {
             }
             let own = routes.policy(item.database).durability;
             synced |= own.unwrap_or(durability) == Durability::Always;
-            let partition = store.lock_merging(item.partition);
+            let partition = store.lock_eventual(item.partition);
             if !partition.merged().contains(item.database) {
                 // It has one order here by now.
                 return Err(wire::Malformed);

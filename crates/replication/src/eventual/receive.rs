@@ -8,7 +8,7 @@ use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
 use coterie_engine::tiering::preloading::{Missing, Window};
 use coterie_protocol::{Epoch, NodeId, PartitionId};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 
 use crate::streams::intake::{Intake, Message, Source, Taken};
 use crate::wire::{self, Malformed, ReceivedRecords};
@@ -23,7 +23,7 @@ const SEARCHED_RECORDS: usize = 1024;
 pub(super) struct Receiver(Source);
 
 impl Intake for Receiver {
-    const HALF: Half = Half::Merging;
+    const HALF: ConsistencyMode = ConsistencyMode::Eventual;
 
     fn new(source: Source) -> Self {
         Receiver(source)
@@ -95,7 +95,7 @@ impl Receiver {
     ) -> Result<Taken, Refused> {
         let replication = &self.0.replication.clone();
         let batch = ReceivedRecords::new(body)?;
-        let (actor, end, epoch) = (batch.actor, batch.end, batch.epoch);
+        let (incarnation, end, epoch) = (batch.incarnation, batch.end, batch.epoch);
         let engine = &replication.engine;
         let mut routes = replication.routes();
         if epoch > routes.epoch {
@@ -122,7 +122,7 @@ impl Receiver {
             may_take(&routes, record.partition, epoch)?;
             let stored = engine
                 .receive_loaded(
-                    (actor, record.end),
+                    (incarnation, record.end),
                     (record.version, record.partition, record.database),
                     record.effects,
                 )
@@ -143,7 +143,7 @@ impl Receiver {
         Ok(Taken {
             may_delay: false,
             from: from.clone(),
-            actor,
+            incarnation,
             end,
             local,
             acknowledgement: (Service::Acknowledge, wire::acknowledgement(end).into()),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use coterie_cluster::transport::{Link, Service};
 use coterie_disk::wal::{Durability, LogOffset, Record, TailError};
-use coterie_protocol::{Actor, Epoch};
+use coterie_protocol::{Epoch, Incarnation};
 use smallvec::SmallVec;
 
 use super::hints::Skip;
@@ -19,7 +19,7 @@ use crate::peers::Peer;
 use crate::streams::outflow::{self, BATCH_BYTES, Ended, RETRY_AFTER, grown, sendable};
 use crate::wire::{self, Reader, SentRecord};
 
-/// How often it is looked whether this node has a new actor.
+/// How often it is looked whether this node has a new incarnation.
 const LOST_LOG_PAUSE: Duration = Duration::from_millis(200);
 /// How often it is noted where the log is while there is nothing to send.
 const REST: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ struct Stream<'a> {
     replication: &'a Arc<Replication>,
     peer: &'a Arc<Peer>,
     link: Arc<Link>,
-    actor: Actor,
+    incarnation: Incarnation,
     skip: Option<Skip>,
     /// Ends and sizes of batches that are not acknowledged.
     in_flight: VecDeque<(LogOffset, usize)>,
@@ -64,19 +64,21 @@ impl<'a> Stream<'a> {
         peer: &'a Arc<Peer>,
         link: Arc<Link>,
     ) -> Result<std::convert::Infallible, Ended> {
-        let Some(actor) = replication.actor() else {
+        let Some(incarnation) = replication.incarnation() else {
             peer.changed().await;
             return Err(Ended::Link);
         };
         // Before the question: with it the peer learns that it may have missed something.
         let skip = replication.skip_for(peer);
         let log = replication.engine.log();
-        let answer = link.call(Service::Records, &actor.0.to_le_bytes()).await?;
+        let answer = link
+            .call(Service::Records, &incarnation.0.to_le_bytes())
+            .await?;
         let position = Reader::new(&answer).offset()?;
         let told = log.started_at().max(peer.acknowledged()).max(peer.sent());
         if position > told {
             // It has records that this node lost with the end of its log. New ones at the same places would pass for
-            // those, so nothing is sent before this node has another actor.
+            // those, so nothing is sent before this node has another incarnation.
             peer.open_gap();
             replication.log_lost.notify_one();
             tokio::time::sleep(LOST_LOG_PAUSE).await;
@@ -89,7 +91,7 @@ impl<'a> Stream<'a> {
             replication,
             peer,
             link,
-            actor,
+            incarnation,
             skip,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
@@ -120,7 +122,7 @@ impl<'a> Stream<'a> {
             if self.in_flight.is_empty() && self.peer.acknowledge(reader.position()) {
                 self.replication.waiters.marks_moved();
             }
-            if !self.link.is_up() || self.replication.actor() != Some(self.actor) {
+            if !self.link.is_up() || self.replication.incarnation() != Some(self.incarnation) {
                 return Err(Ended::Link);
             }
             if self.peer.fence().is_some() {
@@ -150,7 +152,7 @@ impl<'a> Stream<'a> {
             let changed = self.peer.changed();
             // In this order: there is nothing to merge before this.
             let end = engine.log().appended();
-            let rests = !engine.store().is_merging() && self.in_flight.is_empty();
+            let rests = !engine.store().has_eventual_databases() && self.in_flight.is_empty();
             self.peer.set_resting(rests);
             if !rests || !self.link.is_up() {
                 return rested;
@@ -191,12 +193,15 @@ impl<'a> Stream<'a> {
             if is_skipped {
                 self.peer.skip(record.end());
             } else if is_concerned
-                && let Some((actor, effects)) =
+                && let Some((incarnation, effects)) =
                     coterie_engine::effects_of(record.kind, record.payload)
             {
-                // Records of this node under an earlier actor are its own all the same.
-                if batches.last().is_none_or(|batch| batch.actor != actor) {
-                    batches.push(Outgoing::new(routes.epoch, actor));
+                // Records of this node under an earlier incarnation are its own all the same.
+                if batches
+                    .last()
+                    .is_none_or(|batch| batch.incarnation != incarnation)
+                {
+                    batches.push(Outgoing::new(routes.epoch, incarnation));
                 }
                 if let Some(batch) = batches.last_mut() {
                     batch.add(record, effects);
@@ -232,9 +237,9 @@ impl<'a> Stream<'a> {
     }
 }
 
-/// A batch of records of one actor.
+/// A batch of records of one incarnation.
 struct Outgoing {
-    actor: Actor,
+    incarnation: Incarnation,
     end: LogOffset,
     /// Whether it has to be on the disk there before it is acknowledged.
     synced: bool,
@@ -242,11 +247,11 @@ struct Outgoing {
 }
 
 impl Outgoing {
-    fn new(epoch: Epoch, actor: Actor) -> Self {
+    fn new(epoch: Epoch, incarnation: Incarnation) -> Self {
         let mut body = Vec::with_capacity(4096);
-        wire::begin_records(epoch, actor, &mut body);
+        wire::begin_records(epoch, incarnation, &mut body);
         Outgoing {
-            actor,
+            incarnation,
             end: LogOffset::ZERO,
             synced: false,
             body,

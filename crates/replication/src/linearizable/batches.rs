@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
+use coterie_consensus::Term;
 use coterie_disk::wal::{Durability, LogOffset, Record, TailReader};
 use coterie_engine::records::sections::{self, Section};
 use coterie_engine::{CHANGED_OVER, EFFECTS, MANY, SECTIONS, START, StartBody};
-use coterie_order::Term;
-use coterie_protocol::{Actor, PartitionId};
+use coterie_protocol::{Incarnation, PartitionId};
 use coterie_store::linearizable::intents::Intent;
 
 use crate::peers::Peer;
@@ -33,8 +33,8 @@ pub(crate) struct Unsent {
 /// The log, as one peer follows it.
 pub(crate) struct Batches {
     pub replication: Arc<Replication>,
-    /// This node's actor.
-    pub actor: Actor,
+    /// This node's incarnation.
+    pub incarnation: Incarnation,
     pub peer: Arc<Peer>,
     pub reader: TailReader,
     /// Partitions whose changes a partial resynchronization brings instead, for as long as these terms last.
@@ -55,21 +55,21 @@ impl Batches {
         let is_near = limit.segment() == from.segment()
             && limit.position().saturating_sub(from.position()) < far;
         let read = move || self.read(limit).map(|batch| (self, batch));
-        if is_near { read() } else { aside(read).await }
+        if is_near { read() } else { offload(read).await }
     }
 
     fn read(&mut self, limit: LogOffset) -> Result<[Option<Unsent>; 2], Ended> {
-        // Loaded after the limit: see `merging::send`.
+        // Loaded after the limit: see `eventual::send`.
         let routes = self.replication.routes();
         let unread = limit
             .to_u64()
             .saturating_sub(self.reader.position().to_u64());
         let mut body = Vec::with_capacity(unread.min(BATCH_BYTES as u64) as usize + 1024);
-        linearizable::begin_batch(routes.epoch, self.actor, &mut body);
+        linearizable::begin_batch(routes.epoch, self.incarnation, &mut body);
         let (head, mut about) = (body.len(), About::default());
         let is_sent = |kind: u8, partition: PartitionId| {
             let lasts =
-                |term: &Term| self.replication.engine.store().promised(partition).0 == *term;
+                |term: &Term| self.replication.engine.store().voted_term(partition).0 == *term;
             let is_replayed = kind == EFFECTS && self.replayed.get(&partition).is_some_and(lasts);
             routes.route(partition).all_holders() & self.peer.bit() != 0 && !is_replayed
         };
@@ -87,11 +87,11 @@ impl Batches {
                 return true;
             }
             self.replication.announce(record.payload.len());
-            if let Some(id) = self.peer.ordered.precopies.take(record) {
+            if let Some(id) = self.peer.linearizable.precopies.take(record) {
                 let synced = wants_sync(&self.replication, &routes, record);
                 precopied = Some((
                     record.offset,
-                    front_of(&routes, self.actor, record, (id, synced)),
+                    front_of(&routes, self.incarnation, record, (id, synced)),
                 ));
                 return false;
             }
@@ -140,7 +140,7 @@ impl Batches {
 fn wants_sync(replication: &Replication, routes: &Routes, record: &Record<'_>) -> bool {
     let is_grouped = || {
         replication
-            .ordered
+            .linearizable
             .leaders
             .term(record.partition)
             .is_grouped()
@@ -152,12 +152,12 @@ fn wants_sync(replication: &Replication, routes: &Routes, record: &Record<'_>) -
 /// Returns the batch of a change whose payload the peer has under an id.
 fn front_of(
     routes: &Routes,
-    actor: Actor,
+    incarnation: Incarnation,
     record: &Record<'_>,
     (id, synced): (u64, bool),
 ) -> Unsent {
     let mut body = Vec::new();
-    linearizable::begin_batch(routes.epoch, actor, &mut body);
+    linearizable::begin_batch(routes.epoch, incarnation, &mut body);
     linearizable::put_change_front(record, &mut body);
     let about = About {
         synced,

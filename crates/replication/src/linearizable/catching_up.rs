@@ -37,19 +37,19 @@ impl Replication {
             return Lag::Unknown;
         };
         let (copy, merges) = (
-            guard.copy().cloned().unwrap_or_default(),
+            guard.replica().cloned().unwrap_or_default(),
             !guard.merged().is_empty(),
         );
         drop(guard);
         // After a restart, a replica is in sync with the term that it knew, however much has happened since.
-        let term = self.ordered.leaders.term(partition);
-        let has_stream = |it: NodeId| self.ordered.caught_up_streams.lock().contains(&it);
-        let follows = copy.is_in_step()
-            && !copy.is_short()
-            && copy.promised() == term
+        let term = self.linearizable.leaders.term(partition);
+        let has_stream = |it: NodeId| self.linearizable.caught_up_streams.lock().contains(&it);
+        let follows = copy.is_in_sync()
+            && !copy.may_have_lost_log()
+            && copy.voted_term() == term
             && self
                 .peer_of(term.leader())
-                .is_some_and(|it| has_stream(it.id) && self.ordered.followers.hears(it.id));
+                .is_some_and(|it| has_stream(it.id) && self.linearizable.followers.hears(it.id));
         match copy.leads() || follows {
             true if merges && self.is_behind(partition) => Lag::Unreconciled,
             true => Lag::CaughtUp,

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use coterie_base::audit::{AuditLog, Event, Kind};
 use coterie_base::lock::Mutex;
-use coterie_order::{NodeSet, Term};
+use coterie_consensus::{NodeSet, Term};
 use coterie_protocol::{NodeId, PartitionId};
 
 use crate::Replication;
@@ -25,7 +25,7 @@ pub(crate) struct LeaderChanges {
 impl Replication {
     /// Has changes of leader recorded in this log.
     pub fn audit_in(&self, audit: Arc<AuditLog>) {
-        self.ordered.changes.audit.get_or_init(|| audit);
+        self.linearizable.changes.audit.get_or_init(|| audit);
     }
 
     /// Returns why this node is about to lead a partition whose data ends in a term; `None` if it only renews its own term.
@@ -34,7 +34,7 @@ impl Replication {
         partition: PartitionId,
         (last, released): (Term, Term),
     ) -> Option<Succession> {
-        let known = self.ordered.leaders.term(partition);
+        let known = self.linearizable.leaders.term(partition);
         let previous = known.max(last).max(released);
         if previous == Term::ZERO {
             return Some((None, "there was no leader yet"));
@@ -65,12 +65,12 @@ impl Replication {
 
     /// Notes that this node serves another partition.
     pub(crate) fn note_succession(&self, succession: Succession) {
-        let mut unreported = self.ordered.changes.unreported.lock();
+        let mut unreported = self.linearizable.changes.unreported.lock();
         *unreported.entry(succession).or_default() += 1;
     }
 
     pub(crate) fn report_successions(&self) {
-        let all = std::mem::take(&mut *self.ordered.changes.unreported.lock());
+        let all = std::mem::take(&mut *self.linearizable.changes.unreported.lock());
         for ((previous, reason), count) in all {
             let mut message = format!("this node is now the leader of {}", self.share(count));
             if let Some(previous) = previous {
@@ -103,11 +103,11 @@ impl Replication {
         let (routes, own) = (self.routes(), self.peers.own());
         let route = routes.route(partition);
         match own.health().fitness {
-            _ if self.ordered.symptoms.is_stopping() => "this node is shutting down",
+            _ if self.linearizable.symptoms.is_stopping() => "this node is shutting down",
             _ if route.sets().all() & OWN == 0 => "this node is no longer a replica",
             Fitness::Unable if own.is_stale() => "this node's topology is stale",
             Fitness::Unable => "this node's disk is full or too slow",
-            Fitness::Leaving if self.ordered.symptoms.lacks_space() => {
+            Fitness::Leaving if self.linearizable.symptoms.lacks_space() => {
                 "this node's disk is almost full"
             }
             Fitness::Leaving => "this node does not reach a majority steadily",
@@ -131,7 +131,7 @@ impl Replication {
     }
 
     fn report(&self, event: Event) {
-        if let Some(audit) = self.ordered.changes.audit.get() {
+        if let Some(audit) = self.linearizable.changes.audit.get() {
             audit.record(event);
         }
     }

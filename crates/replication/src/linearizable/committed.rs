@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use coterie_order::{Committed, PartitionCopy, Permit, Term};
+use coterie_consensus::{Committed, Permit, ReplicaState, Term};
 use coterie_protocol::PartitionId;
 
 use crate::Replication;
@@ -29,7 +29,7 @@ impl Replication {
     #[inline]
     pub fn review_group(&self) {
         let (known, now) = (
-            &self.ordered.completeness,
+            &self.linearizable.completeness,
             self.engine.store().transitions(),
         );
         if !self.is_group_complete() && known.partial_at.load(Ordering::Acquire) != now {
@@ -43,15 +43,15 @@ impl Replication {
     /// Returns `true` only if no partition of a group is behind the others.
     #[inline]
     pub fn is_group_complete(&self) -> bool {
-        let complete_at = &self.ordered.completeness.complete_at;
+        let complete_at = &self.linearizable.completeness.complete_at;
         complete_at.load(Ordering::Acquire) == self.engine.store().transitions()
     }
 
     /// Returns `true` only if a copy is a state that its partition had, and no failover can undo it. Asks no other node.
-    pub fn is_known_committed(&self, partition: PartitionId, copy: &PartitionCopy) -> bool {
-        coterie_base::test_hooks::plant!(ShowsUncommitted, return true);
+    pub fn is_known_committed(&self, partition: PartitionId, copy: &ReplicaState) -> bool {
+        coterie_base::test_hooks::inject_bug!(ShowsUncommitted, return true);
         let (leaders, term, end) = (
-            &self.ordered.leaders,
+            &self.linearizable.leaders,
             copy.position().term,
             copy.position().end,
         );
@@ -59,7 +59,7 @@ impl Replication {
             return false;
         } else if term == Term::ZERO {
             return true;
-        } else if Some(term.leader()) == self.actor() {
+        } else if Some(term.leader()) == self.incarnation() {
             return leaders.was_committed(partition, end)
                 || !copy.leads() && leaders.was_settled(partition, term, end);
         }

@@ -13,10 +13,10 @@ use coterie_base::clock;
 use coterie_base::lock::{Mutex, MutexGuard};
 use coterie_cluster::transport::Service;
 use coterie_cluster::transport::endpoint::encode;
+use coterie_consensus::group::Ballot;
+use coterie_consensus::{Choice, NodeSet, Position, RecentVotes, Sets, Term, Vote, choose, vouch};
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Takeover;
-use coterie_order::group::Ballot;
-use coterie_order::{Choice, NodeSet, Position, RecentVotes, Sets, Term, Vote, choose, vouch};
 use coterie_protocol::{Epoch, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::group::FIRST;
 use super::leaderless::Leaderless;
-use super::out_of_sync::Apart;
+use super::out_of_sync::OutOfSync;
 use crate::Replication;
 use crate::peers::{OWN, Peer};
 use crate::wire::linearizable::{Answer, Ask, Claim, Vacancy};
@@ -72,7 +72,7 @@ impl Elections {
 
     /// Notes that a replica has deposed this node by a later term, which the next campaign must exceed.
     pub fn note_deposed(&self, partition: PartitionId, by: Term) {
-        coterie_base::test_hooks::plant!(ForgetsHigherTerm, return);
+        coterie_base::test_hooks::inject_bug!(ForgetsHigherTerm, return);
         self.deposed_by.lock().insert(partition, by);
     }
 
@@ -104,12 +104,12 @@ pub async fn run(replication: Arc<Replication>) {
     let mut often = clock::ticks(LOOK_EVERY);
     let mut seldom = replication.transport.activity().ticks(CALM_LOOK_EVERY);
     let mut looks_left = CALM_AFTER;
-    let mut apart = Apart::new();
+    let mut apart = OutOfSync::new();
     let mut given = BTreeMap::new();
     loop {
         tokio::select! {
             biased;
-            () = replication.ordered.elections.wake.notified() => looks_left = CALM_AFTER,
+            () = replication.linearizable.elections.wake.notified() => looks_left = CALM_AFTER,
             _ = often.tick(), if looks_left > 0 => looks_left -= 1,
             _ = seldom.tick(), if looks_left == 0 => {}
         }
@@ -117,7 +117,7 @@ pub async fn run(replication: Arc<Replication>) {
         replication.hand_over().await;
         replication.review_lacking();
         replication.note_leaderless();
-        let advised = std::mem::take(&mut *replication.ordered.elections.advised.lock());
+        let advised = std::mem::take(&mut *replication.linearizable.elections.advised.lock());
         let (released, others): (Vec<_>, Vec<_>) = advised
             .into_iter()
             .partition(|(_, term)| *term > Term::ZERO);
@@ -127,7 +127,7 @@ pub async fn run(replication: Arc<Replication>) {
                 .into_iter()
                 .map(|(id, term)| (id, (term, Instant::now()))),
         );
-        let leaders = &replication.ordered.leaders;
+        let leaders = &replication.linearizable.leaders;
         given.retain(|id, (term, at)| {
             leaders.term(*id) <= *term && at.elapsed() < replication.taken_within()
         });
@@ -166,7 +166,7 @@ fn own_position(told: &[(NodeSet, Claim)]) -> Position {
 fn behind(told: &[(NodeSet, Claim)]) -> Vec<LogOffset> {
     let own = own_position(told);
     let others = told.iter().map(|(_, claim)| claim.standing());
-    let others = others.filter(|it| it.filling.is_none() && it.position.term == own.term);
+    let others = others.filter(|it| it.snapshot_transfer.is_none() && it.position.term == own.term);
     let ends = others.map(|it| it.position.end);
     let mut ends: Vec<LogOffset> = ends.filter(|end| *end < own.end).collect();
     ends.sort_unstable();
@@ -185,12 +185,12 @@ impl Replication {
     /// Returns the members that may know of records which this node has lost with a return to a snapshot. Until one has been asked,
     /// this node neither votes for it nor asks for its vote (R11).
     pub fn unconsulted(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.ordered.elections.unconsulted.lock()
+        self.linearizable.elections.unconsulted.lock()
     }
 
     /// Returns the partitions that have no leader, as far as this node knows, and that it is the first to take over.
     fn vacant(&self) -> Vec<PartitionId> {
-        let (routes, own) = (self.routes(), self.actor());
+        let (routes, own) = (self.routes(), self.incarnation());
         let mut vacant = Vec::new();
         let is_group = self.knows_group();
         let deciding = routes
@@ -200,15 +200,17 @@ impl Replication {
             if route.sets().all() & OWN == 0 {
                 continue;
             }
-            let (promised, leads) = self.engine.store().promised(partition);
-            let leaders = &self.ordered.leaders;
+            let (voted_term, leads) = self.engine.store().voted_term(partition);
+            let leaders = &self.linearizable.leaders;
             if leads
                 || leaders.is_given(partition, self.taken_within())
                 || leaders.is_releasing(partition)
             {
                 continue;
             }
-            let leader = promised.max(self.ordered.leaders.term(partition)).leader();
+            let leader = voted_term
+                .max(self.linearizable.leaders.term(partition))
+                .leader();
             let is_mine = Some(leader) == own;
             let is_led = || self.is_led_by(partition, leader);
             let is_first = || {
@@ -232,7 +234,7 @@ impl Replication {
     async fn campaign(self: &Arc<Self>, mut vacant: Vec<(PartitionId, Term)>) {
         vacant.sort_unstable();
         vacant.dedup_by_key(|(partition, _)| *partition);
-        let Some(own) = self.actor().filter(|_| !vacant.is_empty()) else {
+        let Some(own) = self.incarnation().filter(|_| !vacant.is_empty()) else {
             return;
         };
         let routes = self.routes();
@@ -241,7 +243,7 @@ impl Replication {
         let is_for_all = vacant.len() == routes.topology.placements.len();
         vacant.retain(|(partition, released)| {
             let is_member = routes.route(*partition).sets().all() & OWN != 0;
-            let claim = self.would_promise(*partition, own, *released);
+            let claim = self.would_vote(*partition, own, *released);
             let claim = claim.filter(|_| is_member);
             claims.extend(claim.map(|claim| (*partition, vec![(OWN, claim)])));
             claim.is_some()
@@ -256,7 +258,7 @@ impl Replication {
         if group.is_some() && !is_for_all {
             let all = self.engine.store().ids().map(|id| (id, Term::ZERO));
             // For the next look: waking it would make a busy loop of an election that can't succeed.
-            return self.ordered.elections.advised.lock().extend(all);
+            return self.linearizable.elections.advised.lock().extend(all);
         }
         let mut terms = Vec::new();
         let mut better: BTreeMap<NodeSet, Vec<(PartitionId, Term)>> = BTreeMap::new();
@@ -284,30 +286,32 @@ impl Replication {
         if terms.len() == routes.topology.placements.len()
             && (group.is_some() || routes.wants_group())
         {
-            let promised = terms.iter().map(|(id, ..)| self.last_vote(*id, &claims));
-            let common = promised.max().unwrap_or(Term::ZERO).next_grouped(own);
+            let voted_term = terms.iter().map(|(id, ..)| self.last_vote(*id, &claims));
+            let common = voted_term.max().unwrap_or(Term::ZERO).next_grouped(own);
             terms.iter_mut().for_each(|(_, term, _)| *term = common);
         }
         if !terms.is_empty() {
-            self.collect_promises(&terms, claims).await;
+            self.collect_votes(&terms, claims).await;
         }
     }
 
     /// Returns the latest term that a replica has voted in. The answers may leave out those of this node.
     fn last_vote(&self, partition: PartitionId, claims: &Claims) -> Term {
-        let told = claims[&partition].iter().map(|(_, claim)| claim.promised());
+        let told = claims[&partition]
+            .iter()
+            .map(|(_, claim)| claim.voted_term());
         let deposed_by = self
-            .ordered
+            .linearizable
             .elections
             .deposed_by
             .lock()
             .get(&partition)
             .copied();
-        (told.chain(deposed_by)).fold(self.engine.store().promised(partition).0, Term::max)
+        (told.chain(deposed_by)).fold(self.engine.store().voted_term(partition).0, Term::max)
     }
 
     /// Collects promises for terms, and begins those that a majority has promised. `earlier` has what replicas told before.
-    async fn collect_promises(
+    async fn collect_votes(
         self: &Arc<Self>,
         terms: &[(PartitionId, Term, Term)],
         mut earlier: Claims,
@@ -316,7 +320,7 @@ impl Replication {
         let mut synced = LogOffset::ZERO;
         let mut claims = Claims::new();
         for &(partition, term, released) in terms {
-            if let Some((claim, end)) = self.promise(partition, term, released) {
+            if let Some((claim, end)) = self.vote_for(partition, term, released) {
                 claims.insert(partition, vec![(OWN, claim)]);
                 synced = synced.max(end);
             }
@@ -326,7 +330,7 @@ impl Replication {
             .filter(|(partition, ..)| claims.contains_key(partition))
             .collect();
         let partitions: Vec<PartitionId> = terms.iter().map(|(id, ..)| *id).collect();
-        let ask = Ask::Promise {
+        let ask = Ask::Vote {
             epoch: self.routes().epoch,
             terms: terms
                 .iter()
@@ -439,8 +443,8 @@ impl Replication {
         let peers = self.peers.load();
         let votes = told.into_iter().flatten().map(|&(node, claim)| Vote {
             node,
-            actor: peers[node.trailing_zeros() as usize].actor(),
-            voted: claim.promised(),
+            incarnation: peers[node.trailing_zeros() as usize].incarnation(),
+            voted: claim.voted_term(),
             standing: claim.standing(),
         });
         let told = vouch(&sets, &Vec::from_iter(votes));
@@ -462,7 +466,7 @@ impl Replication {
                 asked.spawn(async move { (peer.bit(), peer.unless_lost(answer).await.flatten()) });
             }
         }
-        let (began, is_promise) = (Instant::now(), matches!(ask, Ask::Promise { .. }));
+        let (began, is_promise) = (Instant::now(), matches!(ask, Ask::Vote { .. }));
         let is_stuck =
             |claims: &Claims| is_promise && !self.are_open(partitions, claims).contains(&false);
         let answered_within = ANSWERED_WITHIN + self.transport.round_trips(2);

@@ -38,7 +38,7 @@ impl FlowControl {
     pub fn pause(&mut self, peers: &Peers, peer: &Peer, distance: Duration) -> Option<Instant> {
         let peers = peers.load();
         let backlogged = peers.iter().filter(|other| {
-            other.ordered.under_way() >= BACKLOG_BYTES
+            other.linearizable.under_way() >= BACKLOG_BYTES
                 && other.index != peer.index
                 && other.lacks.is_empty()
                 && other.is_live()
@@ -46,10 +46,10 @@ impl FlowControl {
         });
         let round_trip = |other: &Peer| Duration::from_micros(other.health().round_trip_us.into());
         let mut others = backlogged
-            .map(|it| (it.ordered.acknowledged(), round_trip(it).max(distance)))
+            .map(|it| (it.linearizable.acknowledged(), round_trip(it).max(distance)))
             .peekable();
         others.peek().filter(|_| peer.lacks.is_empty())?;
-        self.pause_at(Instant::now(), peer.ordered.acknowledged(), others)
+        self.pause_at(Instant::now(), peer.linearizable.acknowledged(), others)
     }
 
     /// The same, given what the peer has acknowledged, and for each of the others also its round trip.

@@ -5,8 +5,8 @@
 
 use std::sync::atomic::Ordering;
 
-use coterie_order::group::{self, Ballot};
-use coterie_order::{Choice, Term, choose};
+use coterie_consensus::group::{self, Ballot};
+use coterie_consensus::{Choice, Term, choose};
 use coterie_protocol::PartitionId;
 
 use super::elections::Claims;
@@ -19,19 +19,19 @@ pub(crate) const FIRST: PartitionId = PartitionId(0);
 impl Replication {
     /// Returns whether the latest terms that this node knows of are grouped.
     pub(crate) fn knows_group(&self) -> bool {
-        let (store, leaders) = (self.engine.store(), &self.ordered.leaders);
+        let (store, leaders) = (self.engine.store(), &self.linearizable.leaders);
         store
             .ids()
-            .all(|id| store.promised(id).0.max(leaders.term(id)).is_grouped())
+            .all(|id| store.voted_term(id).0.max(leaders.term(id)).is_grouped())
     }
 
     /// Returns a partition and those that share its term here.
     pub(crate) fn group_of(&self, partition: PartitionId) -> Vec<PartitionId> {
         let store = self.engine.store();
-        match store.promised(partition) {
+        match store.voted_term(partition) {
             led @ (term, true) if term.is_grouped() => store
                 .ids()
-                .filter(|id| store.promised(*id) == led)
+                .filter(|id| store.voted_term(*id) == led)
                 .collect(),
             _ => vec![partition],
         }
@@ -39,7 +39,7 @@ impl Replication {
 
     /// Returns whether a peer is out of sync in a partition that this node leads, or in any other of its group.
     pub(crate) fn is_out_of_sync(&self, peer: &Peer, partition: PartitionId) -> bool {
-        match self.ordered.leaders.term(partition).is_grouped() {
+        match self.linearizable.leaders.term(partition).is_grouped() {
             true => !peer.lacks.is_empty(),
             false => peer.lacks.has(partition),
         }
@@ -47,7 +47,7 @@ impl Replication {
 
     /// Chooses the leader of the group (G2); `None` if each partition may have its own.
     pub(crate) fn group_choice(&self, claims: &Claims) -> Option<Choice> {
-        coterie_base::test_hooks::plant!(ElectsPartitionsApart, return None);
+        coterie_base::test_hooks::inject_bug!(ElectsPartitionsApart, return None);
         let routes = self.routes();
         let ballots: Vec<Ballot> = routes
             .partitions()
@@ -59,33 +59,36 @@ impl Replication {
     /// Notes that this node has stepped down from a grouped term, and that all of it is committed. Every later leader of a
     /// partition has its sections then (G5).
     pub(crate) fn dissolve(&self, term: Term) {
-        self.ordered
+        self.linearizable
             .dissolved
             .store(term.to_bits(), Ordering::Release);
     }
 
     fn is_dissolved(&self, term: Term) -> bool {
-        coterie_base::test_hooks::plant!(DissolvesByTopology, return !self.routes().wants_group());
+        coterie_base::test_hooks::inject_bug!(
+            DissolvesByTopology,
+            return !self.routes().wants_group()
+        );
         let mut begun = self
             .engine
             .store()
             .ids()
-            .map(|id| self.ordered.leaders.term(id));
-        self.ordered.dissolved.load(Ordering::Acquire) == term.to_bits()
+            .map(|id| self.linearizable.leaders.term(id));
+        self.linearizable.dissolved.load(Ordering::Acquire) == term.to_bits()
             || begun.any(|it| group::proves_dissolved(it, term))
     }
 
     /// Returns whether this node's term of a partition suits the topology: it began with today's replicas, and is grouped only
     /// if that is wanted. A move waits for such a term (R12).
     pub(crate) fn suits_topology(&self, partition: PartitionId) -> bool {
-        let (routes, leaders) = (self.routes(), &self.ordered.leaders);
+        let (routes, leaders) = (self.routes(), &self.linearizable.leaders);
         leaders.began_with(partition, &routes.route(partition).sets())
             && (routes.wants_group() || !leaders.term(partition).is_grouped())
     }
 
     /// Returns whether the leaders of all partitions have gathered on this node, and should begin a grouped term.
     pub(crate) fn can_form_group(&self) -> bool {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         self.routes().wants_group()
             && !leaders.term(FIRST).is_grouped()
             && self.engine.store().ids().all(|id| leaders.is_ready(id))

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_cluster::topology::{Member, MemberState};
 use coterie_cluster::transport::sending_time;
+use coterie_consensus::NodeSet;
 use coterie_disk::wal::NoRoom;
-use coterie_order::NodeSet;
 use coterie_protocol::{NodeId, PartitionId};
 use tokio::time::Instant;
 
@@ -60,7 +60,7 @@ impl Symptoms {
 impl Replication {
     /// Finds out how this node is.
     pub(crate) fn examine(&self) -> Health {
-        let (own, symptoms) = (self.peers.own(), &self.ordered.symptoms);
+        let (own, symptoms) = (self.peers.own(), &self.linearizable.symptoms);
         let (mut health, round_trip) = (own.health(), self.round_trip_to_majority());
         if let Some(time) = round_trip {
             let mut window = symptoms.window.lock();
@@ -94,7 +94,7 @@ impl Replication {
         own.is_full.store(is_full, Ordering::Relaxed);
         self.review_tracking();
         if own.health().fitness != health.fitness {
-            self.ordered.look();
+            self.linearizable.look();
         }
         own.set_health(health);
         health
@@ -115,7 +115,7 @@ impl Replication {
         }
         if is_on && !was_on {
             let engine = self.engine.clone();
-            drop(try_aside(move || engine.recall_written_keys()));
+            drop(try_offload(move || engine.recall_written_keys()));
         }
     }
 
@@ -128,7 +128,7 @@ impl Replication {
         let room = self.engine.log().room(ROOM_BYTES);
         let for_values = sending_time(self.peers.under_way()).max(self.peers.own().overtime());
         let limit = ROOM_WITHIN + for_values + self.transport.tolerance();
-        let mut since = self.ordered.symptoms.cramped_since.lock();
+        let mut since = self.linearizable.symptoms.cramped_since.lock();
         if room == Err(NoRoom::Preparing) {
             return since.get_or_insert_with(Instant::now).elapsed() > limit;
         }
@@ -171,7 +171,7 @@ impl Replication {
     pub(crate) fn supports(&self, partition: PartitionId, peer: &Peer) -> bool {
         // Others that have found no leader for a while need it after all: one of their copies may be short.
         let grace = || peer.grace() + self.transport.round_trips(6);
-        let is_claimed = || (self.ordered.leaders).is_claimed(partition, grace());
+        let is_claimed = || (self.linearizable.leaders).is_claimed(partition, grace());
         let is_needed = || !self.can_do_without(partition, peer) || !is_claimed();
         peer.index == 0 || peer.may_lead() && (peer.is_reliable() || is_needed())
     }
@@ -197,8 +197,8 @@ impl Replication {
     fn can_do_without(&self, partition: PartitionId, peer: &Peer) -> bool {
         let others = self.reliable_besides(peer);
         let counts = || {
-            let own = self.engine.copy_of(partition).standing();
-            own.filling.is_none() && !own.is_short
+            let own = self.engine.replica_of(partition).standing();
+            own.snapshot_transfer.is_none() && !own.may_have_lost_log
         };
         self.routes().route(partition).sets().have_majority(others) && counts()
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{CallId, Inbound, Service};
 use coterie_engine::tiering::HotKeys;
 use coterie_protocol::DatabaseId;
@@ -32,7 +32,7 @@ pub async fn run(replication: Arc<Replication>) {
         }
         let keys;
         let (engine, now_ms) = (replication.engine.clone(), replication.clock.now_ms());
-        (keys, sampler) = aside(move || (sampler.next_sample(&engine, now_ms), sampler)).await;
+        (keys, sampler) = offload(move || (sampler.next_sample(&engine, now_ms), sampler)).await;
         // Waiting for the answers keeps samples from piling up at a slow disk.
         for answer in replication.send_sample(&keys) {
             let _ = answer.await;
@@ -69,7 +69,7 @@ impl Replication {
     pub(crate) fn take_sample(&self, from: &Arc<Inbound>, call: CallId, body: &[u8]) {
         let (engine, now_ms) = (self.engine.clone(), self.clock.now_ms());
         let (from, body) = (from.clone(), body.to_vec());
-        tokio::spawn(aside(move || {
+        tokio::spawn(offload(move || {
             engine.warm(
                 &Vec::from_iter(keys_of(&body).take(HotKeys::KEYS_MAX)),
                 now_ms,

@@ -1,6 +1,6 @@
 //! What replication knows about a change of the layout: how far it has come.
 
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::{Epoch, PartitionId};
 
 use crate::Replication;
@@ -8,7 +8,7 @@ use crate::Replication;
 impl Replication {
     /// Returns whether the leaders have formed the group that the topology asks for, or dissolved one that it does not.
     pub fn leaders_match_layout(&self) -> bool {
-        let (routes, leaders) = (self.routes(), &self.ordered.leaders);
+        let (routes, leaders) = (self.routes(), &self.linearizable.leaders);
         let mut terms = routes.partitions().map(|(id, _)| leaders.term(id));
         match routes.wants_group() {
             _ if routes.topology.placements.len() == 1 => true,
@@ -32,7 +32,7 @@ impl Replication {
                 !new.any(|peer| peer.lacks.has(*partition))
             })
         };
-        self.ordered.leaders.led().filter(is_copied).count()
+        self.linearizable.leaders.led().filter(is_copied).count()
     }
 
     /// Waits until requests are routed by a topology with this revision of the cluster-wide settings.

@@ -22,7 +22,7 @@ pub(crate) struct Leaderless {
 impl Replication {
     /// Looks which of this node's partitions have no leader, unless that was done a moment ago.
     pub(crate) fn note_leaderless(&self) {
-        let (now, known) = (Instant::now(), &self.ordered.elections.leaderless);
+        let (now, known) = (Instant::now(), &self.linearizable.elections.leaderless);
         if known.lock().looked.is_some_and(|at| now - at < LOOK_EVERY) {
             return;
         }
@@ -45,14 +45,14 @@ impl Replication {
     /// Returns whether this node leads a partition, or hears its leader.
     pub(crate) fn is_led(&self, partition: PartitionId) -> bool {
         let grace = || self.peers.own().grace() + self.transport.round_trips(2);
-        self.engine.store().promised(partition).1
-            || self.ordered.leaders.is_claimed(partition, grace())
+        self.engine.store().voted_term(partition).1
+            || self.linearizable.leaders.is_claimed(partition, grace())
     }
 
     /// Internal: returns whether this node has a replica of a partition whose election has stalled.
     pub fn is_stalled(&self, partition: PartitionId) -> bool {
         let limit = STALLED_AFTER + self.transport.tolerance();
-        let known = self.ordered.elections.leaderless.lock();
+        let known = self.linearizable.elections.leaderless.lock();
         let times = known.since.get(&partition).zip(known.looked);
         times.is_some_and(|(since, looked)| looked - *since >= limit)
     }

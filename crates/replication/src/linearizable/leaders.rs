@@ -8,8 +8,8 @@ use std::time::Duration;
 use coterie_base::clock::now_ns;
 use coterie_base::lock::Mutex;
 use coterie_base::test_hooks::watch;
+use coterie_consensus::{NodeSet, Sets, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{NodeSet, Sets, Term};
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -166,8 +166,8 @@ impl Leaders {
     /// Returns whether this node has a lease to lead a partition in a term at this time.
     #[inline]
     pub fn has_lease(&self, partition: PartitionId, term: Term, now_ns: u64) -> bool {
-        coterie_base::test_hooks::plant!(ReadsWithoutLease, return true);
-        coterie_base::test_hooks::plant!(FollowerWrites, return true);
+        coterie_base::test_hooks::inject_bug!(ReadsWithoutLease, return true);
+        coterie_base::test_hooks::inject_bug!(FollowerWrites, return true);
         self.lease(partition, term).is_valid(term, now_ns)
     }
 
@@ -438,7 +438,7 @@ impl Leaders {
 
 #[cfg(test)]
 mod tests {
-    use coterie_protocol::Actor;
+    use coterie_protocol::Incarnation;
 
     use super::*;
 
@@ -452,16 +452,16 @@ mod tests {
             leaders.set_lease(FIRST, term, 10);
         };
         let leased = |term, now| both.map(|id| leaders.has_lease(id, term, now));
-        let apart = Term::ZERO.next(Actor(1));
+        let apart = Term::ZERO.next(Incarnation(1));
         lead(apart);
         assert_eq!(leaders.led_group(), None);
         assert_eq!(leased(apart, 9), [true, false]);
-        let grouped = apart.next_grouped(Actor(1));
+        let grouped = apart.next_grouped(Incarnation(1));
         lead(grouped);
         assert_eq!(leaders.led_group(), Some(grouped));
         assert_eq!(leased(grouped, 9), [true; 2]);
         assert_eq!(leased(grouped, 10), [false; 2]);
-        assert_eq!(leased(grouped.next_grouped(Actor(1)), 9), [false; 2]);
+        assert_eq!(leased(grouped.next_grouped(Incarnation(1)), 9), [false; 2]);
         leaders.lost(both[1]);
         assert_eq!(leaders.led_group(), None);
     }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::clock::now_ns;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
+use coterie_consensus::{EXTENSION_MAX_NS, Lender};
 use coterie_disk::wal::{SystemFiles, replace_file};
-use coterie_order::{EXTENSION_MAX_NS, Lender};
 use tokio::time::sleep;
 
 use crate::Replication;
@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns the lender of a starting node. Blocks on the disk.
 pub(crate) fn recover(directory: &Path) -> Lender {
-    coterie_base::test_hooks::plant!(ForgetsLeaseExtension, return Lender::new(now_ns(), 0));
+    coterie_base::test_hooks::inject_bug!(ForgetsLeaseExtension, return Lender::new(now_ns(), 0));
     let stored = read(directory);
     if stored.is_none() {
         tracing::warn!(
@@ -42,7 +42,7 @@ fn read(directory: &Path) -> Option<u64> {
 
 /// Makes the limit follow `cluster-round-trip-ms`. The file covers all running leases at every moment.
 pub async fn run(replication: Arc<Replication>) {
-    let leases = &replication.ordered.leases;
+    let leases = &replication.linearizable.leases;
     loop {
         let wanted = replication.lease_extension();
         if leases.lender.lock().extension_max == wanted {
@@ -56,7 +56,7 @@ pub async fn run(replication: Arc<Replication>) {
         };
         sleep(Duration::from_nanos(bound_until.saturating_sub(now_ns()))).await;
         let (log, text) = (replication.engine.log().clone(), format!("{wanted}\n"));
-        match aside(move || replace_file(&SystemFiles, log.directory(), FILE, &text)).await {
+        match offload(move || replace_file(&SystemFiles, log.directory(), FILE, &text)).await {
             Ok(()) => leases.lender.lock().extension_max = wanted,
             Err(error) => {
                 tracing::warn!(%error, "can't store the duration of leases, so this node gives no longer ones");

@@ -1,4 +1,4 @@
-//! Asks for leases, gives them, and counts them. `crates/order/src/lease.rs` has their rules.
+//! Asks for leases, gives them, and counts them. `crates/consensus/src/lease.rs` has their rules.
 //!
 //! Only a busy node asks, and its requests keep the peers awake. Any other node lets its leases expire and sends
 //! heartbeats, so its next read waits for a new lease. Between distant nodes that would take long, so leaders stay busy.
@@ -15,10 +15,10 @@ use std::time::Duration;
 use coterie_base::clock::{self, now_ns};
 use coterie_base::lock::{Mutex, place};
 use coterie_cluster::transport::{IDLE_PERIOD, Inbound, Service};
-use coterie_order::{
+use coterie_consensus::{
     Bitmap, EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, NodeSet, Term, leased_until,
 };
-use coterie_protocol::{Actor, NodeId, PartitionId};
+use coterie_protocol::{Incarnation, NodeId, PartitionId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -80,7 +80,7 @@ pub async fn renew(replication: Arc<Replication>) {
     replication.joined().await;
     let (activity, leases) = (
         replication.transport.activity(),
-        &replication.ordered.leases,
+        &replication.linearizable.leases,
     );
     let (mut timer, mut heartbeats) = (activity.ticks(RENEW_EVERY), clock::ticks(IDLE_PERIOD));
     let (mut reported, mut told, mut told_at) = (None, BTreeMap::new(), Instant::now());
@@ -98,7 +98,7 @@ pub async fn renew(replication: Arc<Replication>) {
             told_at = Instant::now();
         }
         replication.tell_others(&mut told, health, report);
-        let leads = replication.ordered.leaders.led().next().is_some();
+        let leads = replication.linearizable.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
         if is_wanted || is_news || stays_busy {
             activity.note_work();
@@ -133,12 +133,12 @@ impl Replication {
 
     /// Returns whether this node has a lease for a partition that it leads, or lacks one only because nobody reads.
     pub fn is_lease_available(&self, partition: PartitionId, term: Term) -> bool {
-        let (since, now) = (*self.ordered.leases.asking_since.lock(), now_ns());
+        let (since, now) = (*self.linearizable.leases.asking_since.lock(), now_ns());
         let has_majority = || {
             let sets = self.routes().route(partition).sets();
             sets.have_majority(self.peers.in_reach(sets.all()))
         };
-        self.ordered.leaders.has_lease(partition, term, now)
+        self.linearizable.leaders.has_lease(partition, term, now)
             || since.is_none_or(|since| now < since + LEASE_NS + self.lease_extension())
                 && has_majority()
     }
@@ -151,7 +151,7 @@ impl Replication {
         report: TopologyReport,
         is_heartbeat: bool,
     ) -> Vec<u8> {
-        let partitions = self.ordered.leaders.led().collect();
+        let partitions = self.linearizable.leaders.led().collect();
         let extension = self.lease_extension();
         let wanted = Grant {
             asked,
@@ -243,11 +243,11 @@ impl Replication {
                 }
                 if is_heartbeat {
                     let next = Instant::now() + IDLE_PERIOD;
-                    self.accept_claims(&peer, member.actor, &wanted.partitions, next);
+                    self.accept_claims(&peer, member.incarnation, &wanted.partitions, next);
                     return;
                 }
                 self.transport.activity().keep_awake();
-                let Some(grant) = self.lend(&peer, member.actor, &wanted) else {
+                let Some(grant) = self.lend(&peer, member.incarnation, &wanted) else {
                     return;
                 };
                 let extension = grant.extension;
@@ -283,14 +283,14 @@ impl Replication {
             self.waiters.marks_moved();
         }
         if peer.health().fitness != health.fitness {
-            self.ordered.look();
+            self.linearizable.look();
         }
         peer.set_health(health);
     }
 
     /// Notes that a peer leads partitions up to a time. Returns false instead if this node wants another leader.
-    fn accept_claims(&self, peer: &Peer, leader: Actor, led: &Bitmap, time: Instant) -> bool {
-        let leaders = &self.ordered.leaders;
+    fn accept_claims(&self, peer: &Peer, leader: Incarnation, led: &Bitmap, time: Instant) -> bool {
+        let leaders = &self.linearizable.leaders;
         let led = || self.engine.store().ids().filter(|id| led.contains(*id));
         if !self.lends_to(peer, led()) {
             return false;
@@ -301,20 +301,20 @@ impl Replication {
     }
 
     /// Gives a lease for those of some partitions in which this node follows their leader.
-    fn lend(&self, peer: &Peer, leader: Actor, wanted: &Grant) -> Option<Grant> {
+    fn lend(&self, peer: &Peer, leader: Incarnation, wanted: &Grant) -> Option<Grant> {
         if !self.accept_claims(peer, leader, &wanted.partitions, Instant::now()) {
             return None;
         }
         let store = self.engine.store();
         let led = || store.ids().filter(|id| wanted.partitions.contains(*id));
-        let mut lender = self.ordered.leases.lender.lock();
+        let mut lender = self.linearizable.leases.lender.lock();
         lender
             .lend(leader, wanted, now_ns())
             .map(|extension| Grant {
                 extension,
                 asked: wanted.asked,
                 partitions: led()
-                    .filter(|id| store.promised(*id).0.leader() == leader)
+                    .filter(|id| store.voted_term(*id).0.leader() == leader)
                     .collect(),
             })
     }
@@ -343,7 +343,8 @@ impl Replication {
 
     /// Finds out until when this node has leases for the partitions that it leads.
     fn count_leases(&self) {
-        let (routes, peers, leaders) = (self.routes(), self.peers.all(), &self.ordered.leaders);
+        let (routes, peers, leaders) =
+            (self.routes(), self.peers.all(), &self.linearizable.leaders);
         let grants = self.grants();
         let until = |partition| {
             let began = leaders.began_ns(partition);
@@ -351,7 +352,7 @@ impl Replication {
             // A node that lacks the start may lend for an earlier term, and feel free when it hears that that was given up.
             let joined = peers
                 .iter()
-                .filter(|peer| peer.ordered.acknowledged() >= leaders.started_at(partition));
+                .filter(|peer| peer.linearizable.acknowledged() >= leaders.started_at(partition));
             let joined = joined.fold(0, |all, peer| all | peer.bit());
             let binding = grants.iter().filter(|(node, _)| node & joined != 0);
             leased_until((partition, &sets), (OWN, began), binding)
@@ -366,7 +367,7 @@ impl Replication {
                 leaders.set_lease(partition, term, until(partition));
             }
         }
-        self.ordered.leases.renewed.notify_waiters();
+        self.linearizable.leases.renewed.notify_waiters();
     }
 
     /// Waits until it is sure that this node led a partition in a term when it was called. Returns whether it is. A lease that
@@ -377,7 +378,7 @@ impl Replication {
         term: Term,
         deadline: Instant,
     ) -> bool {
-        let (leaders, leases) = (&self.ordered.leaders, &self.ordered.leases);
+        let (leaders, leases) = (&self.linearizable.leaders, &self.linearizable.leases);
         let (called, mut has_asked) = (now_ns(), false);
         while leaders.is_ready(partition) && leaders.term(partition) == term {
             let renewed = leases.renewed.notified();
@@ -397,7 +398,7 @@ impl Replication {
 
     /// Gives up partitions for which this node gets no lease: others may hear it, but it does not hear them.
     fn give_up_unheard(&self, asking_since: u64) {
-        let (leaders, now) = (&self.ordered.leaders, now_ns());
+        let (leaders, now) = (&self.linearizable.leaders, now_ns());
         let round_trip = u64::from(self.peers.own().health().round_trip_us) * 1000;
         let grace = self.peers.own().grace().as_nanos() as u64;
         let connected = self.peers.connected(NodeSet::MAX);

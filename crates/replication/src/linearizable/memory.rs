@@ -7,8 +7,8 @@
 use std::cell::LazyCell;
 use std::sync::atomic::Ordering;
 
+use coterie_consensus::NodeSet;
 use coterie_engine::EvictionPolicy;
-use coterie_order::NodeSet;
 use coterie_protocol::PartitionId;
 
 use crate::Replication;
@@ -22,14 +22,18 @@ impl Replication {
     /// restart, or so little that all of it would go, however hot; the other leaders make room.
     pub fn leaves_eviction_to_leaders(&self, policy: EvictionPolicy) -> bool {
         let store = self.engine.store();
-        let spared_below = self.ordered.symptoms.spared_below.load(Ordering::Relaxed);
+        let spared_below = self
+            .linearizable
+            .symptoms
+            .spared_below
+            .load(Ordering::Relaxed);
         // Under a volatile policy, this node may lead the only keys that can go.
         let is_spared = !policy.volatile_only() && (store.allocated_bytes() as u64) < spared_below;
         self.is_clustered()
             && (policy.evicts() || self.engine.tiering().is_full())
             // Writes of a database that merges pass no leader, so a node that is cut off would take them without end.
-            && !store.is_merging()
-            && (is_spared || !store.ids().any(|id| self.ordered.leaders.is_ready(id)))
+            && !store.has_eventual_databases()
+            && (is_spared || !store.ids().any(|id| self.linearizable.leaders.is_ready(id)))
     }
 
     /// Returns whether a full disk keeps this node far above its memory limit, and commits need it nevertheless.
@@ -45,7 +49,7 @@ impl Replication {
         let own = limit_bytes.filter(|_| *held > 0);
         // A full disk is no reason for other nodes to give up data.
         let told = own.filter(|_| !self.engine.tiering().is_full());
-        let symptoms = &self.ordered.symptoms;
+        let symptoms = &self.linearizable.symptoms;
         (symptoms.bytes_per_partition).store(told.map_or(0, |it| it / *held), Ordering::Relaxed);
         // The sizes in memory say nothing about another node once values are on disk.
         let is_spilling = self.engine.tiering().keeps_limit();
@@ -62,7 +66,7 @@ impl Replication {
 
     /// Returns the size of this node's data at which another replica is full, as [`Self::share_eviction`] has found it.
     pub fn limit_of_peers(&self) -> Option<u64> {
-        *self.ordered.symptoms.limit_of_peers.lock()
+        *self.linearizable.symptoms.limit_of_peers.lock()
     }
 
     fn find_limit_of_peers(&self) -> Option<u64> {
@@ -97,7 +101,7 @@ impl Replication {
     /// Compares the partitions that this node leads with their share of the data. Returns from how many bytes on it evicts.
     fn choose_turn(&self, limit: u64, held: u64) -> u64 {
         let (led, used) = (
-            Vec::from_iter(self.ordered.leaders.led()),
+            Vec::from_iter(self.linearizable.leaders.led()),
             self.engine.store().allocated_bytes() as u64,
         );
         let share_of = |bytes: u64| bytes / held.max(1) * (led.len() as u64).min(held);
@@ -113,7 +117,7 @@ impl Replication {
         } else {
             0
         };
-        (self.ordered.symptoms.spared_below).store(spared_below, Ordering::Relaxed);
+        (self.linearizable.symptoms.spared_below).store(spared_below, Ordering::Relaxed);
         match led_bytes >= share_of(used - used / HEADROOM) {
             true => limit - limit / HEADROOM,
             false => limit,
@@ -125,8 +129,8 @@ impl Replication {
         self.engine
             .lock_available(partition)
             .map_or(0, |mut guard| {
-                let sizes = guard.halves().map(|half| {
-                    guard.show(half);
+                let sizes = guard.consistency_modes().map(|mode| {
+                    guard.show(mode);
                     guard.allocated_bytes() as u64
                 });
                 sizes.sum()

@@ -1,6 +1,6 @@
 //! Ordered partitions on several nodes: who leads, how changes reach the other replicas, and when they are committed.
 //!
-//! `coterie-order` has the rules. Here they meet logs, links and clocks:
+//! `coterie-consensus` has the rules. Here they meet logs, links and clocks:
 //!
 //! | module | its one job |
 //! | --- | --- |
@@ -72,7 +72,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use coterie_protocol::{Actor, DatabaseId, PartitionId};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
 use tokio::time::Instant;
 
 use crate::peers::lacking::Partitions;
@@ -96,14 +96,14 @@ use crate::streams::intake::Intakes;
 pub use coterie_base::clock::now_ns;
 use coterie_cluster::topology::Topology;
 use coterie_cluster::transport::{CallId, Inbound};
+use coterie_consensus::{Term, commit_offset};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Term, commit_offset};
 pub(crate) use follow::Follower;
 use health::Symptoms;
 use leases::Leases;
 
 /// State of a node's ordered partitions, besides their copies.
-pub struct Ordered {
+pub struct Linearizable {
     /// The leader of each partition.
     pub leaders: Leaders,
     elections: Elections,
@@ -127,9 +127,9 @@ pub struct Ordered {
     pub followed_changes: AtomicU64,
 }
 
-impl Ordered {
+impl Linearizable {
     pub(crate) fn new(partitions: usize, directory: &Path) -> Self {
-        Ordered {
+        Linearizable {
             leaders: Leaders::new(partitions),
             elections: Elections::default(),
             term_ends: Default::default(),
@@ -149,7 +149,7 @@ impl Ordered {
     }
 }
 
-impl Ordered {
+impl Linearizable {
     /// Notes that `cluster-round-trip-ms` may have changed.
     pub(crate) fn configured(&self) {
         self.leases.configured.notify_one();
@@ -162,26 +162,29 @@ impl Ordered {
 }
 
 impl Replication {
-    /// Returns the peer with an actor, which may be this node.
-    pub fn peer_of(&self, actor: Actor) -> Option<Arc<Peer>> {
+    /// Returns the peer with an incarnation, which may be this node.
+    pub fn peer_of(&self, incarnation: Incarnation) -> Option<Arc<Peer>> {
         let peers = self.peers.load();
-        peers.iter().find(|peer| peer.actor() == actor).cloned()
+        peers
+            .iter()
+            .find(|peer| peer.incarnation() == incarnation)
+            .cloned()
     }
 
     /// Returns who leads a partition.
     #[inline]
     pub fn leader(&self, partition: PartitionId) -> Leader {
-        let term = self.ordered.leaders.term(partition);
+        let term = self.linearizable.leaders.term(partition);
         if term == Term::ZERO {
             return Leader::Nobody;
         }
-        if Some(term.leader()) == self.actor() {
-            return match self.ordered.leaders.is_ready(partition) {
+        if Some(term.leader()) == self.incarnation() {
+            return match self.linearizable.leaders.is_ready(partition) {
                 true => Leader::Own(term),
                 false => Leader::Nobody,
             };
         }
-        coterie_base::test_hooks::plant!(FollowerWrites, return Leader::Own(term));
+        coterie_base::test_hooks::inject_bug!(FollowerWrites, return Leader::Own(term));
         match self.peer_of(term.leader()) {
             Some(peer) if self.peers.were_live(peer.bit()) => Leader::Peer(peer),
             Some(peer) if peer.is_out_of_reach() => self
@@ -195,7 +198,7 @@ impl Replication {
     /// Returns a node that may reach the leader of a partition, which this one can't: first another replica (R15). `None` if
     /// so few replicas can be reached that there may be no leader.
     fn relay(&self, partition: PartitionId, leader: &Peer) -> Option<Arc<Peer>> {
-        coterie_base::test_hooks::plant!(NoRelay, return None);
+        coterie_base::test_hooks::inject_bug!(NoRelay, return None);
         let routes = self.routes();
         let (sets, replicas) = (
             routes.route(partition).sets(),
@@ -223,7 +226,7 @@ impl Replication {
 
     /// Returns the leader of a partition, if there is one and it is connected.
     pub fn connected_leader(&self, partition: PartitionId) -> Option<Arc<Peer>> {
-        let term = self.ordered.leaders.term(partition);
+        let term = self.linearizable.leaders.term(partition);
         self.peer_of(term.leader())
             .filter(|peer| term != Term::ZERO && peer.is_connected())
     }
@@ -250,14 +253,14 @@ impl Replication {
 
     /// Returns whether a node leads a partition, as far as this one knows.
     pub fn is_leader(&self, partition: PartitionId, peer: &Peer) -> bool {
-        self.ordered.leaders.term(partition).leader() == peer.actor()
+        self.linearizable.leaders.term(partition).leader() == peer.incarnation()
     }
 
     /// Returns the condition under which a change of this node is committed.
     fn commit_of(&self, partition: PartitionId, end: LogOffset) -> Barrier {
         let mut barrier = Barrier::default();
         for quorum in self.routes().route(partition).majorities() {
-            barrier.add_ordered(*quorum, end, partition);
+            barrier.add_linearizable(*quorum, end, partition);
         }
         barrier
     }
@@ -278,12 +281,13 @@ impl Replication {
     /// or the change was committed before its end. While the partition is handed over, that is not known yet.
     pub async fn is_settled(&self, led: (PartitionId, Term, LogOffset), deadline: Instant) -> bool {
         let (partition, term, end) = led;
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         loop {
             let mut changed = leaders.watch();
             // This node may lead on in a later term: its start also commits what came before.
             let latest = leaders.term(partition);
-            let is_open = Some(latest.leader()) == self.actor() && !leaders.is_ready(partition);
+            let is_open =
+                Some(latest.leader()) == self.incarnation() && !leaders.is_ready(partition);
             if leaders.is_settled(partition, term, end) {
                 return true;
             }
@@ -316,8 +320,11 @@ impl Replication {
     pub(crate) fn doubt(&self, peer: &Peer) {
         self.prepare_vote(peer);
         for partition in self.engine.store().ids() {
-            let is_leader = self.engine.store().promised(partition).0.leader() == peer.actor();
-            self.ordered.leaders.doubt(partition, peer.bit(), is_leader);
+            let is_leader =
+                self.engine.store().voted_term(partition).0.leader() == peer.incarnation();
+            self.linearizable
+                .leaders
+                .doubt(partition, peer.bit(), is_leader);
         }
     }
 
@@ -331,14 +338,14 @@ impl Replication {
     /// Gives a partition up if this node leads it in an earlier term (R6). Must come before its copy follows the later one:
     /// from then on, what replicas tell of their copies is ignored, and their acknowledgements prove nothing.
     fn give_way_to(&self, partition: PartitionId, term: Term) {
-        if matches!(self.engine.store().promised(partition), (own, true) if own < term) {
+        if matches!(self.engine.store().voted_term(partition), (own, true) if own < term) {
             self.give_up(partition, term);
         }
     }
 
     /// Has this node lead no partition any more whose leader another node is, or that it can't lead.
-    pub(crate) fn give_up(&self, partition: PartitionId, promised: Term) {
-        let (group, leaders) = (self.group_of(partition), &self.ordered.leaders);
+    pub(crate) fn give_up(&self, partition: PartitionId, voted_term: Term) {
+        let (group, leaders) = (self.group_of(partition), &self.linearizable.leaders);
         let (routes, acknowledged) = (self.routes(), self.acknowledged_in_sync());
         // Replies on other threads must not take the term for current once the copy has stepped down.
         for &partition in group.iter().filter(|id| leaders.is_ready(**id)) {
@@ -349,7 +356,7 @@ impl Replication {
         }
         for partition in group {
             if let Some(term) = self.engine.step_down(partition) {
-                tracing::debug!(%partition, %term, %promised, "stepped down as leader");
+                tracing::debug!(%partition, %term, %voted_term, "stepped down as leader");
                 leaders.lost(partition);
                 self.waiters.marks_moved();
             }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::databases::Databases;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::Service;
 use coterie_cluster::transport::endpoint::encode;
-use coterie_order::{NodeSet, Term};
+use coterie_consensus::{NodeSet, Term};
 use coterie_protocol::{DatabaseId, Epoch, PartitionId};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
 use crate::commit::barrier::Barrier;
@@ -50,7 +50,7 @@ pub async fn run(replication: Arc<Replication>) {
     let mut postponed_until = Instant::now();
     for tick in 0..u64::MAX {
         timer
-            .tick_fast_if(replication.engine.store().is_merging())
+            .tick_fast_if(replication.engine.store().has_eventual_databases())
             .await;
         let all = replication.due();
         let mut may_begin = Instant::now() >= postponed_until;
@@ -58,9 +58,9 @@ pub async fn run(replication: Arc<Replication>) {
             (may_begin, postponed_until) = (false, Instant::now() + POSTPONED_FOR);
         }
         // Each direction has its own record, so that neither is refused for what the other lacks.
-        let merging = replication.steps_to_merging(&all, may_begin);
-        if !merging.is_empty() {
-            replication.change_over(merging).await;
+        let eventual = replication.steps_to_eventual(&all, may_begin);
+        if !eventual.is_empty() {
+            replication.change_over(eventual).await;
         }
         let mut is_done = true;
         for (holders, due) in replication.steps_to_order(&all) {
@@ -69,7 +69,7 @@ pub async fn run(replication: Arc<Replication>) {
         if !is_done {
             tokio::time::sleep(RETRY_AFTER).await;
         }
-        if tick.is_multiple_of(TELL_TICKS) && replication.engine.store().is_merging() {
+        if tick.is_multiple_of(TELL_TICKS) && replication.engine.store().has_eventual_databases() {
             replication.tell_closed().await;
         }
     }
@@ -81,16 +81,20 @@ impl Replication {
     }
 
     /// Returns how a database is kept in a partition: as this node has it, or as its policy says if it has no copy.
-    pub fn half_of(&self, partition: PartitionId, database: DatabaseId) -> Half {
+    pub fn mode_of(&self, partition: PartitionId, database: DatabaseId) -> ConsistencyMode {
         if self.holds(partition) {
-            let (half, is_closed) = self.engine.half_of(partition, database);
+            let (mode, is_closed) = self.engine.mode_of(partition, database);
             // The leader knows first when it has one order.
-            return if is_closed { Half::Ordered } else { half };
+            return if is_closed {
+                ConsistencyMode::Linearizable
+            } else {
+                mode
+            };
         }
         let merges = self.routes().policy(database).merges();
-        match merges || self.ordered.leaders.term(partition) == Term::ZERO {
-            true => Half::Merging,
-            false => Half::Ordered,
+        match merges || self.linearizable.leaders.term(partition) == Term::ZERO {
+            true => ConsistencyMode::Eventual,
+            false => ConsistencyMode::Linearizable,
         }
     }
 
@@ -110,10 +114,10 @@ impl Replication {
             .iter()
             .filter(|id| routes.policy(*id).merges())
             .collect();
-        if merged.is_empty() && !self.engine.store().is_merging() {
+        if merged.is_empty() && !self.engine.store().has_eventual_databases() {
             return Vec::new();
         }
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         let led = routes.partitions().filter(|(id, _)| leaders.is_ready(*id));
         let due = led.map(|(partition, _)| Due {
             partition,
@@ -130,7 +134,7 @@ impl Replication {
     }
 
     /// Returns the changes that open closed databases or, in partitions that have none, let more databases merge.
-    fn steps_to_merging(&self, all: &[Due], may_begin: bool) -> Vec<Due> {
+    fn steps_to_eventual(&self, all: &[Due], may_begin: bool) -> Vec<Due> {
         let step = |due: &Due| {
             let (now, closed) = self.engine.modes_in(due.partition);
             let beginning = due.merged.without(&now);
@@ -185,7 +189,7 @@ impl Replication {
     async fn fits_memory(&self, merged: &Databases) -> bool {
         if self.engine.store().may_have_unmergeable() {
             let (engine, merged) = (self.engine.clone(), merged.clone());
-            if let Some(key) = aside(move || engine.unmergeable_key(&merged)).await {
+            if let Some(key) = offload(move || engine.unmergeable_key(&merged)).await {
                 let key = key[..key.len().min(128)].escape_ascii();
                 tracing::warn!(%key, "databases remain linearizable: a value is too large to be merged");
                 return false;
@@ -195,7 +199,7 @@ impl Replication {
             return true;
         }
         let (engine, merged) = (self.engine.clone(), merged.clone());
-        let (bytes, is_damaged) = aside(move || {
+        let (bytes, is_damaged) = offload(move || {
             let all = engine
                 .store()
                 .ids()
@@ -222,7 +226,7 @@ impl Replication {
     async fn change_over(self: &Arc<Self>, all: Vec<Due>) {
         let replication = self.clone();
         // It walks over all their keys.
-        let changed = aside(move || {
+        let changed = offload(move || {
             let engine = &replication.engine;
             let change = |due: Due| {
                 if engine.modes_in(due.partition).0 == due.merged {
@@ -305,8 +309,8 @@ impl Replication {
     async fn have_followed(&self, holders: NodeSet, partitions: &[PartitionId]) -> bool {
         let (all, mut barrier) = (holders | OWN, Barrier::default());
         for &partition in partitions {
-            let end = self.engine.copy_of(partition).position().end;
-            barrier.add_ordered(Quorum::strict(all, all.count_ones() as u8), end, partition);
+            let end = self.engine.replica_of(partition).position().end;
+            barrier.add_linearizable(Quorum::strict(all, all.count_ones() as u8), end, partition);
         }
         let deadline = Instant::now() + self.closed_within();
         self.waiters.wait(&barrier, deadline).await.is_ok()
@@ -317,12 +321,12 @@ impl Replication {
         let routes = self.routes();
         let mut by_holders = BTreeMap::<NodeSet, Vec<Due>>::new();
         for (partition, route) in routes.partitions() {
-            if self.ordered.leaders.is_ready(partition)
+            if self.linearizable.leaders.is_ready(partition)
                 && self.engine.modes_in(partition).1.is_empty()
             {
                 let due = Due {
                     partition,
-                    term: self.ordered.leaders.term(partition),
+                    term: self.linearizable.leaders.term(partition),
                     merged: Databases::default(),
                 };
                 by_holders.entry(route.all_holders()).or_default().push(due);

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use coterie_consensus::{NodeSet, Term};
 use coterie_engine::Engine;
-use coterie_order::{NodeSet, Term};
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
@@ -42,8 +42,8 @@ impl Replication {
     }
 
     /// Waits until the own copy of a partition has everything that its leader has.
-    pub async fn in_step(&self, partition: PartitionId) {
-        while !self.engine.copy_of(partition).is_in_step() {
+    pub async fn in_sync(&self, partition: PartitionId) {
+        while !self.engine.replica_of(partition).is_in_sync() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
@@ -56,7 +56,7 @@ impl Replication {
     /// Gives partitions up that have moved without this node, before the new routes are in force. Another node has led them
     /// since, and former replicas would acknowledge changes that they are no longer sent.
     pub(crate) fn give_up_moved(&self, before: &Routes, routes: &Routes) {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         for partition in leaders.led() {
             let sets = routes.route(partition).sets();
             if !sets.adjoins(&before.route(partition).sets())
@@ -73,7 +73,7 @@ impl Replication {
         let routes = self.routes();
         for (partition, route) in routes.partitions() {
             let new = route.all_holders() & !before.route(partition).all_holders();
-            if new & !OWN == 0 || !self.engine.store().promised(partition).1 {
+            if new & !OWN == 0 || !self.engine.store().voted_term(partition).1 {
                 continue;
             }
             for peer in self
@@ -91,10 +91,10 @@ impl Replication {
     /// Waits until the replicas of an epoch have committed a start: wherever this node leads, and wherever it has a copy and
     /// two sets decide. Only then may the next epoch do without one of them (R12).
     pub async fn settled_in_sets(&self, epoch: Epoch) {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         let is_open = |(partition, route): (PartitionId, &Route)| {
             let sets = route.sets();
-            let is_mine = self.engine.store().promised(partition).1
+            let is_mine = self.engine.store().voted_term(partition).1
                 && !(leaders.is_ready(partition) && self.suits_topology(partition));
             let is_joint = sets.majorities().count() > 1 && sets.all() & OWN != 0;
             is_mine || is_joint && !leaders.have_agreed(partition, epoch)
@@ -108,10 +108,10 @@ impl Replication {
     pub(crate) async fn hand_over(self: &Arc<Self>) {
         self.tell_of_epoch();
         let is_unable = self.peers.own().health().fitness == Fitness::Unable;
-        let lacks_space = self.ordered.symptoms.lacks_space();
+        let lacks_space = self.linearizable.symptoms.lacks_space();
         let routes = self.routes();
         let before = self
-            .ordered
+            .linearizable
             .elections
             .log_before(self.engine.log().appended(), self.transport.round_trips(2));
         let mut given: BTreeMap<NodeSet, Vec<PartitionId>> = BTreeMap::new();
@@ -119,28 +119,28 @@ impl Replication {
             if !self.decides_for(partition) {
                 continue;
             }
-            let is_grouped = self.ordered.leaders.term(partition).is_grouped();
+            let is_grouped = self.linearizable.leaders.term(partition).is_grouped();
             // A new term would wait for this node's disk.
             let is_needed = (is_unable || lacks_space) && !self.is_dispensable(partition);
             // Nobody would serve it until the end of a long command.
             let long = self.engine.long_commands();
             let is_held = !is_unable && (long.holds(partition) || is_grouped && long.is_any());
-            let stays = is_needed || is_held || self.ordered.leaders.was_given(partition);
+            let stays = is_needed || is_held || self.linearizable.leaders.was_given(partition);
             let is_near = |peer: &Peer| {
                 peer.index == 0
                     || !stays
                         && peer.is_steady()
                         && peer.health().fitness == Fitness::Fit
                         && !self.is_out_of_sync(peer, partition)
-                        && peer.ordered.acknowledged() >= before
-                        && peer.ordered.under_way() < self.transport.window(NEAR_BYTES)
+                        && peer.linearizable.acknowledged() >= before
+                        && peer.linearizable.under_way() < self.transport.window(NEAR_BYTES)
             };
             let is_member = route.sets().all() & OWN != 0;
             // A node that is no replica any more must not lead on, however well it hears the others.
             let is_there = |peer: &Peer| {
                 peer.index != 0
                     && !self.is_out_of_sync(peer, partition)
-                    && peer.ordered.acknowledged() >= before
+                    && peer.linearizable.acknowledged() >= before
             };
             // Clients follow a sole leader, so it keeps its role while it is as fit and as well placed as any other.
             let keeps = (is_grouped || routes.topology.placements.len() == 1)
@@ -156,7 +156,7 @@ impl Replication {
                 continue;
             };
             let is_new = !self.suits_topology(partition);
-            coterie_base::test_hooks::plant!(
+            coterie_base::test_hooks::inject_bug!(
                 KeepsLeading,
                 if !is_new {
                     continue;
@@ -174,7 +174,7 @@ impl Replication {
 
     /// Returns whether this node leads a partition, and picks its next leader. The first one stands for its group.
     fn decides_for(&self, partition: PartitionId) -> bool {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         leaders.is_ready(partition) && (partition == FIRST || !leaders.term(partition).is_grouped())
     }
 
@@ -186,13 +186,13 @@ impl Replication {
                 let limit = SYNCED_WITHIN + self.transport.round_trips(1);
                 let _ = tokio::time::timeout(limit, self.sync_with(to)).await;
             }
-            partitions.retain(|partition| self.ordered.leaders.is_ready(*partition));
+            partitions.retain(|partition| self.linearizable.leaders.is_ready(*partition));
             // The others are not served while one of them waits for a long command.
             let is_held = |id: &PartitionId| self.engine.long_commands().holds(*id);
             let (held, free): (Vec<_>, Vec<_>) = partitions.into_iter().partition(is_held);
             self.release(to, free).await;
             for partition in held {
-                if self.ordered.leaders.is_ready(partition) {
+                if self.linearizable.leaders.is_ready(partition) {
                     self.release(to, vec![partition]).await;
                 }
             }
@@ -201,7 +201,7 @@ impl Replication {
 
     /// Has this node and another one sync their logs.
     pub(crate) async fn sync_with(&self, node: NodeSet) {
-        let nothing = Ask::Promise {
+        let nothing = Ask::Vote {
             epoch: self.routes().epoch,
             terms: Vec::new(),
         };
@@ -216,7 +216,7 @@ impl Replication {
     /// Has another node lead partitions, or this one in a new term. This one goes on if the other does not have everything
     /// soon.
     async fn release(self: &Arc<Self>, to: NodeSet, partitions: Vec<PartitionId>) {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         let mut given = Vec::new();
         let partitions = Vec::from_iter(partitions.into_iter().flat_map(|id| self.group_of(id)));
         partitions.iter().for_each(|id| leaders.release(*id));
@@ -233,12 +233,12 @@ impl Replication {
         for group in given.chunk_by(|one, next| one.1.is_grouped() && one.1 == next.1) {
             let (partition, term) = group[0];
             let mut barrier = self.commit_of(partition, end);
-            barrier.add_ordered(Quorum::strict(to, 1), end, partition);
+            barrier.add_linearizable(Quorum::strict(to, 1), end, partition);
             // Once another leads, what is acknowledged here need not have been taken in.
             let is_there = self.waiters.wait(&barrier, deadline).await.is_ok()
                 && group
                     .iter()
-                    .all(|(id, _)| self.engine.store().promised(*id).0 == term);
+                    .all(|(id, _)| self.engine.store().voted_term(*id).0 == term);
             let mut is_settled = is_there;
             for &(partition, _) in group {
                 if is_there && to != OWN {
@@ -264,7 +264,7 @@ impl Replication {
             kept.append(&mut next);
         }
         if !kept.is_empty() {
-            self.ordered.elections.advise(kept.into_iter());
+            self.linearizable.elections.advise(kept.into_iter());
         }
         if !next.is_empty() {
             let partitions = vacancies(&next);
@@ -276,11 +276,11 @@ impl Replication {
     /// Has others lead all partitions of this node, before it stops. Waits until they do, but not for long.
     pub async fn hand_over_all(self: &Arc<Self>) {
         // Others must not give them back.
-        self.ordered
+        self.linearizable
             .symptoms
             .is_stopping
             .store(true, Ordering::Release);
-        self.ordered.leases.wanted.notify_one();
+        self.linearizable.leases.wanted.notify_one();
         let routes = self.routes();
         let mut given: BTreeMap<NodeSet, Vec<PartitionId>> = BTreeMap::new();
         for (partition, route) in routes.partitions() {
@@ -296,8 +296,8 @@ impl Replication {
         let deadline =
             Instant::now() + FOLLOWED_WITHIN + self.transport.round_trips(TAKEOVER_ROUND_TRIPS);
         let is_led = |partition: &PartitionId| {
-            let leader = self.ordered.leaders.term(*partition).leader();
-            Some(leader) != self.actor()
+            let leader = self.linearizable.leaders.term(*partition).leader();
+            Some(leader) != self.incarnation()
         };
         while !all.iter().all(is_led) && Instant::now() < deadline {
             tokio::time::sleep(LOOK_EVERY).await;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use coterie_base::lock::Mutex;
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::internal::execute::{self, GIVEN_UP_MAX};
 use coterie_protocol::internal::request_id::{BLOCK, CLIENT_ORIGIN, RequestId};
-use coterie_protocol::{Actor, DatabaseId, PartitionId};
-use coterie_store::Half;
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::OperationId;
 
 use crate::Replication;
@@ -238,7 +238,7 @@ impl Operations {
         first.unwrap_or_else(|| self.next.load(Ordering::Relaxed))
     }
 
-    fn begin(&self, origin: Actor, partition: PartitionId) -> Operation {
+    fn begin(&self, origin: Incarnation, partition: PartitionId) -> Operation {
         let mut all = self.all.lock();
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         Operation::listed(
@@ -248,7 +248,12 @@ impl Operations {
         )
     }
 
-    fn begin_block(&self, origin: Actor, count: usize, partitions: Partitions) -> Option<Block> {
+    fn begin_block(
+        &self,
+        origin: Incarnation,
+        count: usize,
+        partitions: Partitions,
+    ) -> Option<Block> {
         let mut all = self.all.lock();
         let number = self.next.fetch_add(count as u64 + 1, Ordering::Relaxed);
         let first = Operation::listed(
@@ -266,7 +271,7 @@ impl Operations {
     }
 
     /// Returns the first of a block of ids for a native client.
-    fn issue(&self, issuer: Actor, second: u64) -> RequestId {
+    fn issue(&self, issuer: Incarnation, second: u64) -> RequestId {
         let mut issued = self.issued.lock();
         let number = self.next.fetch_add(BLOCK, Ordering::Relaxed);
         if issued.back().is_none_or(|(last, _)| *last < second) {
@@ -291,31 +296,31 @@ impl Operations {
 }
 
 impl Replication {
-    /// Gives a request of this node an identity. `None` if the node has no actor yet, or if replicas merge the database:
+    /// Gives a request of this node an identity. `None` if the node has no incarnation yet, or if replicas merge the database:
     /// they note no requests.
     pub fn begin_operation(
         &self,
         partition: PartitionId,
         database: DatabaseId,
     ) -> Option<Operation> {
-        let origin = self.actor()?;
-        if self.half_of(partition, database) == Half::Merging {
+        let origin = self.incarnation()?;
+        if self.mode_of(partition, database) == ConsistencyMode::Eventual {
             return None;
         }
         Some(self.operations.begin(origin, partition))
     }
 
     /// Reserves consecutive numbers for a batch of requests. `None` if one of its partitions [is crowded](Self::is_crowded), or
-    /// the node has no actor yet.
+    /// the node has no incarnation yet.
     pub fn begin_operations(&self, count: usize, partitions: Partitions) -> Option<Block> {
         self.operations
-            .begin_block(self.actor()?, count, partitions)
+            .begin_block(self.incarnation()?, count, partitions)
     }
 
     /// Returns the first of a block of ids for a native client; `None` if no leader records the requests on this database.
     pub fn issue_request_ids(&self, database: DatabaseId) -> Option<RequestId> {
         let has_leaders = self.is_clustered() && !self.routes().policy(database).merges();
-        let issuer = self.actor().filter(|_| has_leaders)?;
+        let issuer = self.incarnation().filter(|_| has_leaders)?;
         Some(
             self.operations
                 .issue(issuer, coterie_base::clock::now_ns() / 1_000_000_000),
@@ -324,7 +329,7 @@ impl Replication {
 
     /// Returns the identity of a request that another node asks for.
     pub fn received_operation(&self, head: &execute::Operation) -> Operation {
-        let is_own = self.actor() == Some(head.origin);
+        let is_own = self.incarnation() == Some(head.origin);
         Operation {
             id: OperationId {
                 origin: head.origin,
@@ -348,7 +353,7 @@ impl Replication {
 mod tests {
     use super::*;
 
-    const ORIGIN: Actor = Actor(1);
+    const ORIGIN: Incarnation = Incarnation(1);
     const HERE: PartitionId = PartitionId(0);
     const ELSEWHERE: PartitionId = PartitionId(1);
 

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::working_memory::Reservation;
 use coterie_disk::wal::{Log, MAX_PAYLOAD};
 use coterie_store::effect::Effect;
@@ -117,7 +117,7 @@ impl Parts {
 pub(crate) async fn join(log: &Log, slices: Vec<Bytes>) -> Vec<u8> {
     let bytes = slices.iter().map(Bytes::len).sum();
     log.make_room(Effect::encoded_bytes_max(0, bytes));
-    aside(move || {
+    offload(move || {
         let mut batch = Vec::with_capacity(bytes);
         // Each is freed as soon as it is copied.
         for slice in slices {

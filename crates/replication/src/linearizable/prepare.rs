@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coterie_order::NodeSet;
+use coterie_consensus::NodeSet;
 use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -23,7 +23,7 @@ impl Replication {
     pub(crate) fn is_late_leader(&self, peer: &Peer) -> bool {
         let led = self.led_by(peer);
         let with_jitter = LATE_AFTER + self.transport.round_trips(1) / 2;
-        led.is_some_and(|id| !self.ordered.leaders.is_claimed_within(id, with_jitter))
+        led.is_some_and(|id| !self.linearizable.leaders.is_claimed_within(id, with_jitter))
     }
 
     /// Returns a partition that a peer leads, unless it shares none with this node.
@@ -54,7 +54,8 @@ impl Replication {
                 .filter(move |peer| peer.bit() & voters != 0 && can_catch_up(peer))
         };
         let caught_up = async {
-            while followers().any(|it| !it.lacks.is_empty() || it.ordered.acknowledged() < end) {
+            while followers().any(|it| !it.lacks.is_empty() || it.linearizable.acknowledged() < end)
+            {
                 sleep(CHECK_EVERY).await;
             }
         };
@@ -67,7 +68,7 @@ impl Replication {
 
     /// Returns the nodes that vote in the partitions which this node leads.
     fn voters(&self) -> NodeSet {
-        let (routes, led) = (self.routes(), self.ordered.leaders.led());
+        let (routes, led) = (self.routes(), self.linearizable.leaders.led());
         led.fold(0, |all, id| all | routes.route(id).sets().all())
     }
 }

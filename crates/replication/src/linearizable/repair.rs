@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{CallId, Inbound, Link, Service};
+use coterie_consensus::Position;
 use coterie_engine::Engine;
 use coterie_engine::linearizable::deferred::OnDamage;
 use coterie_engine::linearizable::repair::Repair;
-use coterie_order::Position;
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -85,7 +85,7 @@ impl Replication {
         let _turn = self.repair_turn.acquire().await;
         let engine = self.engine.clone();
         let (keys, mut repaired) = (
-            aside(move || engine.damaged_keys(id, KEYS_AT_ONCE)).await,
+            offload(move || engine.damaged_keys(id, KEYS_AT_ONCE)).await,
             0,
         );
         for (database, key) in &keys {
@@ -106,11 +106,13 @@ impl Replication {
                 continue;
             }
             match self
-                .with_lock_of(id, move |engine| engine.half_of(id, database).0)
+                .with_lock_of(id, move |engine| engine.mode_of(id, database).0)
                 .await
             {
-                Half::Ordered => _ = self.rebuild(peer, database, key).await,
-                Half::Merging => self.fetch_state(peer, id, (database, key.to_vec())).await,
+                ConsistencyMode::Linearizable => _ = self.rebuild(peer, database, key).await,
+                ConsistencyMode::Eventual => {
+                    self.fetch_state(peer, id, (database, key.to_vec())).await
+                }
             }
             let key = key.to_vec();
             let is_damaged = move |engine: &Engine| {
@@ -130,12 +132,12 @@ impl Replication {
     async fn rebuild(&self, peer: &Peer, database: DatabaseId, key: &[u8]) -> Option<()> {
         let link = peer.link().filter(|it| it.is_up())?;
         let (engine, name) = (self.engine.clone(), key.to_vec());
-        let mut repair = aside(move || Repair::begin(&engine, database, name)).await?;
+        let mut repair = offload(move || Repair::begin(&engine, database, name)).await?;
         let mut request = [&[FETCH][..], &database.0.to_le_bytes(), key].concat();
         let position = loop {
             let (position, has_more, block) = fetch(&link, &request).await?;
             let engine = self.engine.clone();
-            repair = aside(move || repair.add(&engine, &block)).await?;
+            repair = offload(move || repair.add(&engine, &block)).await?;
             if !has_more {
                 break position;
             }
@@ -143,12 +145,12 @@ impl Replication {
         };
         let (engine, id) = (self.engine.clone(), self.engine.store().partition_of(key));
         let caught_up = async {
-            while self.engine.copy_of(id).position() < position {
+            while self.engine.replica_of(id).position() < position {
                 sleep(CHECK_EVERY).await;
             }
         };
         timeout(CAUGHT_UP_WITHIN, caught_up).await.ok()?;
-        aside(move || repair.finish(&engine, position)).await
+        offload(move || repair.finish(&engine, position)).await
     }
 
     /// Answers a request, given without its first byte.
@@ -194,7 +196,7 @@ async fn send_key(
     mut calls: mpsc::Receiver<Call>,
 ) {
     let shared = engine.clone();
-    let mut rest = aside(move || shared.snapshot_of_key(database, &key)).await;
+    let mut rest = offload(move || shared.snapshot_of_key(database, &key)).await;
     while let Ok(Some((from, call))) = timeout(PATIENCE, calls.recv()).await {
         // A request from an earlier connection may have arrived late, for another key.
         let Some((position, mut snapshot)) = rest.take().filter(|_| Arc::ptr_eq(&from, &asker))
@@ -202,7 +204,7 @@ async fn send_key(
             return from.reply(call, &[]);
         };
         let (engine, mut answer) = (engine.clone(), Vec::new());
-        let read = aside(move || {
+        let read = offload(move || {
             let ((term, end), mut block) = (position.to_bits(), Vec::new());
             snapshot
                 .encode_next(&engine, OnDamage::Fail, &mut block)

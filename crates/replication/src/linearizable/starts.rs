@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Takeover;
-use coterie_order::Term;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ impl Replication {
         won: Vec<(Takeover, Option<Succession>)>,
     ) {
         let (won, successions): (Vec<_>, Vec<_>) = won.into_iter().unzip();
-        let (leaders, peers) = (&self.ordered.leaders, self.peers.all());
+        let (leaders, peers) = (&self.linearizable.leaders, self.peers.all());
         let partitions = || won.iter().map(|it| it.partition);
         // A later term may have begun while the promises came in. Its leader tells of it only once.
         if partitions().any(|id| leaders.term(id) > term) {
@@ -67,10 +67,10 @@ impl Replication {
         for it in &won {
             barrier.add_all(self.commit_of(it.partition, end).conditions());
         }
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         let is_led = || {
             won.iter()
-                .all(|it| self.engine.store().promised(it.partition) == (term, true))
+                .all(|it| self.engine.store().voted_term(it.partition) == (term, true))
         };
         while is_led() {
             let deadline = Instant::now() + CHECK_EVERY;
@@ -90,7 +90,7 @@ impl Replication {
                     leaders.settle(partition, settled.term, settled.end);
                     leaders.set_ready(partition);
                     let leading = self.leading(partition);
-                    self.ordered.elections.untold.lock().push(leading);
+                    self.linearizable.elections.untold.lock().push(leading);
                 }
                 // A new topology makes another thread give partitions up, and it may have done so just now.
                 if !is_led() {
@@ -108,7 +108,7 @@ impl Replication {
             };
             if is_led() && won.iter().any(has_moved) {
                 self.give_up(won[0].partition, term);
-                self.ordered.look();
+                self.linearizable.look();
             }
         }
     }
@@ -116,11 +116,11 @@ impl Replication {
     /// Tells all others of the terms that have begun. One acknowledgement usually commits many starts: they share the
     /// message, and the request for a lease.
     async fn tell_of_starts(self: &Arc<Self>) {
-        let untold = &self.ordered.elections.untold;
+        let untold = &self.linearizable.elections.untold;
         tokio::task::yield_now().await;
         let terms = std::mem::take(&mut *untold.lock());
         if !terms.is_empty() {
-            self.ordered.leases.wanted.notify_one();
+            self.linearizable.leases.wanted.notify_one();
             self.tell_all(&Ask::Leading { terms });
         }
         self.report_successions();
@@ -128,7 +128,7 @@ impl Replication {
 
     /// Returns what to tell of a partition that this node leads.
     fn leading(&self, partition: PartitionId) -> (PartitionId, u64, u64) {
-        let (routes, leaders) = (self.routes(), &self.ordered.leaders);
+        let (routes, leaders) = (self.routes(), &self.linearizable.leaders);
         let is_agreed = self.suits_topology(partition);
         let epoch = if is_agreed { routes.epoch } else { Epoch(0) };
         leaders.agreed(partition, epoch);
@@ -138,7 +138,7 @@ impl Replication {
     fn all_leading(&self) -> Ask {
         let routes = self.routes();
         let led = routes.partitions().map(|(partition, _)| partition);
-        let led = led.filter(|partition| self.ordered.leaders.is_ready(*partition));
+        let led = led.filter(|partition| self.linearizable.leaders.is_ready(*partition));
         Ask::Leading {
             terms: led.map(|partition| self.leading(partition)).collect(),
         }
@@ -151,7 +151,7 @@ impl Replication {
 
     /// Tells all others what this node leads, if the replica sets have changed.
     pub(crate) fn tell_of_epoch(self: &Arc<Self>) {
-        if self.ordered.elections.is_new(self.routes().epoch) {
+        if self.linearizable.elections.is_new(self.routes().epoch) {
             self.tell_all(&self.all_leading());
         }
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use coterie_protocol::internal::Capability;
 use tokio::sync::Semaphore;
@@ -61,7 +61,7 @@ pub fn register(endpoints: &Endpoints, replication: &Arc<Replication>) {
 impl Replication {
     /// Returns what has become of a change that this node made or read as the leader of a term; `None` while that is open.
     pub async fn fate(&self, (id, term, end): (PartitionId, Term, LogOffset)) -> Option<Fate> {
-        let (leaders, commit) = (&self.ordered.leaders, self.commit_of(id, end));
+        let (leaders, commit) = (&self.linearizable.leaders, self.commit_of(id, end));
         let is_acknowledged = commit.conditions().iter().all(|it| self.waiters.is_met(it));
         if is_acknowledged && leaders.is_settled(id, term, end)
             || leaders.was_settled(id, term, end)
@@ -76,10 +76,10 @@ impl Replication {
 
     async fn term_end(&self, id: PartitionId, term: Term) -> Option<LogOffset> {
         let id = if term.is_grouped() { FIRST } else { id };
-        if self.ordered.leaders.term(id) <= term {
+        if self.linearizable.leaders.term(id) <= term {
             return None;
         }
-        let ends = &self.ordered.term_ends;
+        let ends = &self.linearizable.term_ends;
         let _turn = ends.turn.acquire().await.ok()?;
         let known = ends.known.lock().get(&id).copied();
         if let Some((_, end)) = known.filter(|(ended, _)| *ended == term) {
@@ -105,13 +105,13 @@ impl Replication {
         // A record need not change the partition that its request was routed by.
         let all = self.engine.store().ids();
         let ids = Vec::from_iter(all.filter(|it| *it == id || term.is_grouped()));
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         let leads_later = |id: &PartitionId| leaders.term(*id) > term && leaders.is_ready(*id);
         if !ids.iter().all(leads_later) {
             return None;
         }
         let (engine, limit) = (self.engine.clone(), Position::new(term, LogOffset::MAX));
-        aside(move || {
+        offload(move || {
             let mut history = engine.history(ids.iter().map(|id| (*id, limit))).ok()?;
             history.find_bases(engine.log().appended());
             let ends = ids.iter().map(|id| {

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{CallId, Inbound, Service};
 use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
@@ -70,7 +70,7 @@ impl Replication {
             let uses = guard.take_uses();
             drop(guard);
             if !uses.is_empty() {
-                let leader = self.ordered.leaders.term(partition).leader();
+                let leader = self.linearizable.leaders.term(partition).leader();
                 let message = messages.entry(leader).or_insert_with(|| vec![USED_KEYS]);
                 message.extend_from_slice(&uses);
             }
@@ -94,7 +94,7 @@ impl Replication {
         };
         match is_short {
             true => take(),
-            false => drop(tokio::spawn(aside(take))),
+            false => drop(tokio::spawn(offload(take))),
         }
     }
 }

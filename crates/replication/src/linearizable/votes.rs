@@ -7,9 +7,9 @@ use coterie_base::clock::now_ns;
 use coterie_base::databases::Databases;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_cluster::transport::{CallId, Inbound};
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Term;
-use coterie_protocol::{Actor, Epoch, PartitionId};
+use coterie_protocol::{Epoch, Incarnation, PartitionId};
 
 use crate::Replication;
 use crate::wire::linearizable::{Answer, Ask, Claim, Told, Vacancy};
@@ -26,12 +26,12 @@ impl Replication {
     }
 
     /// Returns whether another node leads a partition, as far as this one hears.
-    pub(crate) fn is_led_by(&self, partition: PartitionId, leader: Actor) -> bool {
+    pub(crate) fn is_led_by(&self, partition: PartitionId, leader: Incarnation) -> bool {
         self.peer_of(leader).is_some_and(|peer| {
             // Only a pause is tolerated. A node that goes on asking for leases without this partition has given it up.
             let pause = peer.unreported_for().min(self.transport.tolerance());
             let grace = self.peers.own().grace() + pause + self.transport.round_trips(2);
-            self.ordered.leaders.is_claimed(partition, grace)
+            self.linearizable.leaders.is_claimed(partition, grace)
                 && peer.index != 0
                 && self.supports(partition, &peer)
         })
@@ -39,17 +39,19 @@ impl Replication {
 
     /// Returns whether this node would have another one lead a partition. While it hears the leader, it disturbs nobody because a
     /// candidate does not, unless that leader has given up.
-    fn may_lead(&self, partition: PartitionId, to: Actor, released: Term) -> bool {
-        let term = self.ordered.leaders.term(partition);
+    fn may_lead(&self, partition: PartitionId, to: Incarnation, released: Term) -> bool {
+        let term = self.linearizable.leaders.term(partition);
         let is_led = || {
             released == Term::ZERO
                 && term.leader() != to
-                && term == self.engine.store().promised(partition).0
+                && term == self.engine.store().voted_term(partition).0
                 && self.is_led_by(partition, term.leader())
         };
         // A promise would block this thread at the partition's lock. The candidate asks again.
-        let is_held = match self.engine.store().promised(partition).0.is_grouped() {
-            true => self.engine.has_any_backlog() || Arc::strong_count(&self.ordered.replays) > 1,
+        let is_held = match self.engine.store().voted_term(partition).0.is_grouped() {
+            true => {
+                self.engine.has_any_backlog() || Arc::strong_count(&self.linearizable.replays) > 1
+            }
             false => self.engine.has_backlog(partition),
         };
         let peer = self.peer_of(to);
@@ -58,31 +60,36 @@ impl Replication {
     }
 
     /// Returns what this node would tell with a promise; `None` if it would not give one.
-    pub(crate) fn would_promise(&self, partition: PartitionId, to: Actor, released: Term) -> Told {
+    pub(crate) fn would_vote(
+        &self,
+        partition: PartitionId,
+        to: Incarnation,
+        released: Term,
+    ) -> Told {
         let own = self
-            .actor()
+            .incarnation()
             .filter(|_| self.may_lead(partition, to, released))?;
-        let copy = self.engine.copy_of(partition);
+        let copy = self.engine.replica_of(partition);
         let recent = self
-            .ordered
+            .linearizable
             .elections
             .recent_votes
             .lock()
             .get(&partition)
             .copied();
-        let lender = self.ordered.leases.lender.lock();
+        let lender = self.linearizable.leases.lender.lock();
         lender
-            .may_promise((partition, &copy), (own, to), released, now_ns())
+            .may_vote((partition, &copy), (own, to), released, now_ns())
             .then(|| {
                 Claim::new(
-                    recent.unwrap_or_default().voted(copy.promised(), to),
+                    recent.unwrap_or_default().voted(copy.voted_term(), to),
                     self.engine.vote_of(partition, copy.standing()),
                 )
             })
     }
 
     /// Promises a term. Returns what to tell, and the end of the log that must be on the disk before.
-    pub(crate) fn promise(
+    pub(crate) fn vote_for(
         &self,
         partition: PartitionId,
         term: Term,
@@ -90,20 +97,20 @@ impl Replication {
     ) -> Option<(Claim, LogOffset)> {
         let to = term.leader();
         let own = self
-            .actor()
+            .incarnation()
             .filter(|_| self.may_lead(partition, to, released))?;
-        let lender = self.ordered.leases.lender.lock();
-        let copy = self.engine.copy_of(partition);
-        if !lender.may_promise((partition, &copy), (own, to), released, now_ns()) {
+        let lender = self.linearizable.leases.lender.lock();
+        let copy = self.engine.replica_of(partition);
+        if !lender.may_vote((partition, &copy), (own, to), released, now_ns()) {
             return None;
         }
-        self.ordered.leaders.claim(partition);
-        let recent = &self.ordered.elections.recent_votes;
-        let Ok((standing, end)) = self.engine.promise(partition, term) else {
-            coterie_base::test_hooks::plant!(HidesLostVote, return None);
+        self.linearizable.leaders.claim(partition);
+        let recent = &self.linearizable.elections.recent_votes;
+        let Ok((standing, end)) = self.engine.vote_for(partition, term) else {
+            coterie_base::test_hooks::inject_bug!(HidesLostVote, return None);
             // A candidate syncs its own vote while it asks for others, so a power loss can make it go back to earlier terms.
             // The next answer must name this node's vote for it: counting up never reaches a cluster's first grouped term.
-            if copy.promised().leader() == to {
+            if copy.voted_term().leader() == to {
                 recent.lock().remove(&partition);
             }
             return None;
@@ -112,7 +119,7 @@ impl Replication {
             .lock()
             .entry(partition)
             .or_default()
-            .note(copy.promised(), term);
+            .note(copy.voted_term(), term);
         Some((
             Claim::new(voted, self.engine.vote_of(partition, standing)),
             end,
@@ -126,7 +133,7 @@ impl Replication {
             .topology
             .members
             .get(&from.node())
-            .map(|member| member.actor);
+            .map(|member| member.incarnation);
         let (replication, from) = (self.clone(), from.clone());
         let reply = move |answer: Answer| from.reply(call, &encode(&answer));
         let Some(asker) = asker else {
@@ -135,13 +142,13 @@ impl Replication {
         match ask {
             Ask::Standing { epoch, partitions } => {
                 let told = partitions.into_iter().map(|(partition, released)| {
-                    let tell = || self.would_promise(partition, asker, Term::from_bits(released));
+                    let tell = || self.would_vote(partition, asker, Term::from_bits(released));
                     self.is_up_to_date(partition, epoch).then(tell).flatten()
                 });
                 reply(Answer::Standings(told.collect()));
             }
-            Ask::Promise { epoch, terms } => {
-                let (told, end) = self.promise_all(asker, epoch, terms);
+            Ask::Vote { epoch, terms } => {
+                let (told, end) = self.vote_for_all(asker, epoch, terms);
                 tokio::spawn(async move {
                     // On the disk before it is told, whatever the durability.
                     replication.engine.log().wait_until_synced(end).await;
@@ -149,9 +156,14 @@ impl Replication {
                 });
             }
             Ask::Lead { partitions } => {
-                if !self.ordered.symptoms.is_stopping.load(Ordering::Acquire) {
+                if !self
+                    .linearizable
+                    .symptoms
+                    .is_stopping
+                    .load(Ordering::Acquire)
+                {
                     let known = partitions.into_iter().filter(|(id, _)| self.exists(*id));
-                    self.ordered
+                    self.linearizable
                         .elections
                         .advise(known.map(|(id, term)| (id, Term::from_bits(term))));
                 }
@@ -163,7 +175,7 @@ impl Replication {
                 }
                 reply(Answer::Done);
             }
-            Ask::Apart { copies } => {
+            Ask::OutOfSync { copies } => {
                 if let Some(peer) = self.peer_of(asker) {
                     for (partition, term) in copies.into_iter().filter(|(id, _)| self.exists(*id)) {
                         self.hear_of_apart(&peer, partition, Term::from_bits(term));
@@ -183,9 +195,9 @@ impl Replication {
     }
 
     /// Promises terms. Returns what to tell, and the end of the log that must be on the disk before.
-    fn promise_all(
+    fn vote_for_all(
         &self,
-        to: Actor,
+        to: Incarnation,
         epoch: Epoch,
         terms: Vec<(Vacancy, u64)>,
     ) -> (Vec<Told>, LogOffset) {
@@ -197,22 +209,28 @@ impl Replication {
         let told = terms.into_iter().map(|((partition, released), term)| {
             let (term, released) = (Term::from_bits(term), Term::from_bits(released));
             let is_fair = term.leader() == to && self.is_up_to_date(partition, epoch);
-            let (claim, end) = is_fair.then(|| self.promise(partition, term, released))??;
+            let (claim, end) = is_fair.then(|| self.vote_for(partition, term, released))??;
             synced = synced.max(end);
             Some(claim)
         });
         (told.collect(), synced)
     }
 
-    fn hear_of_leader(&self, leader: Actor, partition: PartitionId, term: Term, epoch: Epoch) {
-        // The leader may have a later actor than this node knows of yet, and tells of its term only once.
+    fn hear_of_leader(
+        &self,
+        leader: Incarnation,
+        partition: PartitionId,
+        term: Term,
+        epoch: Epoch,
+    ) {
+        // The leader may have a later incarnation than this node knows of yet, and tells of its term only once.
         if !self.exists(partition) || term.leader() < leader {
             return;
         }
         // The start of the term may never come, and a copy that leads gives no promises (R6).
         self.give_way_to(partition, term);
-        self.ordered.leaders.heard(partition, term);
-        self.ordered.leaders.agreed(partition, epoch);
+        self.linearizable.leaders.heard(partition, term);
+        self.linearizable.leaders.agreed(partition, epoch);
     }
 
     /// Reads which databases to close; `None` if the asker goes by other replicas than this node.

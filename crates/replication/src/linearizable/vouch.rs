@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use tokio::time::Instant;
 
@@ -39,7 +39,8 @@ impl Replication {
         let mut positions = Vec::new();
         for &(id, _) in &led {
             // With the whole lock, since a long command may have logged its change before `end`.
-            let copy = self.with_lock_of(id, move |engine| engine.store().lock(id).copy().cloned());
+            let copy =
+                self.with_lock_of(id, move |engine| engine.store().lock(id).replica().cloned());
             positions.push(copy.await.unwrap_or_default().position());
         }
         let deadline = Instant::now() + CONFIRMED_WITHIN;
@@ -59,7 +60,8 @@ impl Replication {
         let mut unheard = Vec::new();
         for peer in peers.iter().skip(1) {
             let is_shared = |id: &PartitionId| {
-                routes.route(*id).all_holders() & peer.bit() != 0 && self.engine.is_merging(*id)
+                routes.route(*id).all_holders() & peer.bit() != 0
+                    && self.engine.has_eventual_databases(*id)
             };
             let shared: Vec<_> = led.iter().map(|it| it.0).filter(is_shared).collect();
             if !peer.is_connected() {
@@ -79,7 +81,7 @@ impl Replication {
         position: Position,
         deadline: Instant,
     ) -> bool {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         while position.term == term && leaders.term(id) == term {
             let is_met = |quorum: &_| self.is_committed(*quorum, position.end, id);
             if self.routes().route(id).majorities().iter().all(is_met) {
@@ -89,7 +91,7 @@ impl Replication {
             if Instant::now() >= deadline {
                 break;
             }
-            self.waiters.thrift.require(&self.peers, &[]);
+            self.waiters.batching_delay.require(&self.peers, &[]);
             tokio::time::sleep(LOOK_EVERY).await;
         }
         false

@@ -159,7 +159,7 @@ impl Lacking {
     /// Whether it lacks any of these partitions.
     #[inline]
     pub fn has_any(&self, partitions: &Partitions) -> bool {
-        coterie_base::test_hooks::plant!(CountsCopyApart, return false);
+        coterie_base::test_hooks::inject_bug!(CountsCopyApart, return false);
         let mut words = self.all.iter().zip(partitions.0);
         words.any(|(word, asked)| word.load(Ordering::Acquire) & asked != 0)
     }

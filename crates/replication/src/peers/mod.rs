@@ -15,12 +15,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use coterie_protocol::NodeId;
-
 use coterie_base::lock::Mutex;
 use coterie_cluster::topology::ADMITTED_MAX;
+use coterie_protocol::NodeId;
 pub use peer::{NodeSet, Peer};
-pub use progress::Following;
+pub use progress::Progress;
 
 /// Requests that need a node which has not been heard for longer are refused at once.
 const AWAITED_FOR: Duration = Duration::from_millis(500);
@@ -133,8 +132,8 @@ impl Peers {
     pub fn under_way(&self) -> usize {
         let all = self.all.load();
         let under_way = all.iter().skip(1).filter_map(|peer| {
-            let ordered = peer.ordered.under_way();
-            let bytes = peer.under_way.load(Ordering::Relaxed) + ordered;
+            let linearizable = peer.linearizable.under_way();
+            let bytes = peer.under_way.load(Ordering::Relaxed) + linearizable;
             (bytes > 0 && peer.is_connected()).then_some(bytes)
         });
         under_way.max().unwrap_or(0)

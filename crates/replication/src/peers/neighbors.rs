@@ -12,7 +12,7 @@ const PROMPT_WITHIN: Duration = Duration::from_millis(20);
 impl Replication {
     /// Returns the nodes that share a partition with this one, or have one that it still leads after a move.
     pub(crate) fn neighbors(&self) -> NodeSet {
-        let (routes, led) = (self.routes(), self.ordered.leaders.led());
+        let (routes, led) = (self.routes(), self.linearizable.leaders.led());
         match routes.wants_group() && routes.neighbors != 0 {
             true => routes.neighbors,
             false => led.fold(routes.neighbors, |all, id| {

@@ -9,7 +9,7 @@ use coterie_base::clock::now_ns;
 use coterie_base::lock::Mutex;
 use coterie_cluster::transport::Link;
 use coterie_disk::wal::LogOffset;
-use coterie_protocol::{Actor, Epoch, NodeId};
+use coterie_protocol::{Epoch, Incarnation, NodeId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use crate::linearizable::{Lease, ReadRequests};
 use crate::peers::grace::Grace;
 use crate::peers::hearing::Hearing;
 use crate::peers::lacking::Lacking;
-use crate::peers::progress::Following;
+use crate::peers::progress::Progress;
 use crate::peers::staleness::TopologyReport;
 use crate::wire::linearizable::{Fitness, Health};
 
@@ -40,8 +40,8 @@ pub struct Peer {
     pub id: NodeId,
     /// Its bit in a [`NodeSet`]. Never reused while the process lives.
     pub index: usize,
-    /// Its latest actor; 0 before it has one.
-    actor: AtomicU16,
+    /// Its latest incarnation; 0 before it has one.
+    incarnation: AtomicU16,
     /// Its log has all of this node's records that concern it up to here.
     acknowledged: AtomicU64,
     pub(crate) link: ArcSwapOption<Link>,
@@ -62,7 +62,7 @@ pub struct Peer {
     /// Bytes of records that it was sent and has not acknowledged.
     pub(crate) under_way: AtomicUsize,
     /// How far it has followed changes that have one order.
-    pub ordered: Following,
+    pub linearizable: Progress,
     /// Whether there is nothing that replicas merge, so that nothing else has to be followed.
     rests: AtomicBool,
     /// Partitions in which it does not count as a copy.
@@ -95,7 +95,7 @@ impl Peer {
         Peer {
             id,
             index,
-            actor: AtomicU16::new(0),
+            incarnation: AtomicU16::new(0),
             acknowledged: AtomicU64::new(0),
             link: ArcSwapOption::empty(),
             gaps: AtomicU64::new(0),
@@ -106,7 +106,7 @@ impl Peer {
             fence: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             under_way: AtomicUsize::new(0),
-            ordered: Following::default(),
+            linearizable: Progress::default(),
             rests: AtomicBool::new(true),
             lacks: Lacking::default(),
             lease: Lease::default(),
@@ -133,7 +133,7 @@ impl Peer {
     /// Something about it has changed.
     pub fn notify(&self) {
         self.changed.notify_one();
-        self.ordered.notify();
+        self.linearizable.notify();
     }
 
     /// The epoch this node has to reach before the peer takes its records again.
@@ -155,13 +155,13 @@ impl Peer {
             .compare_exchange(epoch.0, 0, Ordering::AcqRel, Ordering::Relaxed);
     }
 
-    /// Returns the actor under which it leads.
-    pub fn actor(&self) -> Actor {
-        Actor(self.actor.load(Ordering::Relaxed))
+    /// Returns the incarnation under which it leads.
+    pub fn incarnation(&self) -> Incarnation {
+        Incarnation(self.incarnation.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn set_actor(&self, actor: Actor) {
-        self.actor.store(actor.0, Ordering::Relaxed);
+    pub(crate) fn set_incarnation(&self, incarnation: Incarnation) {
+        self.incarnation.store(incarnation.0, Ordering::Relaxed);
     }
 
     /// Its bit.
@@ -365,27 +365,27 @@ impl Peer {
 
     /// How far it has followed this node's log in every respect.
     pub(crate) fn followed_all(&self) -> LogOffset {
-        self.followed_with(self.ordered.acknowledged())
+        self.followed_with(self.linearizable.acknowledged())
     }
 
     /// The same, where a dormant stream counts as being at the end of the log.
     pub fn followed_of(&self, end: LogOffset) -> LogOffset {
-        match self.ordered.is_complete() {
+        match self.linearizable.is_complete() {
             true => self.followed_with(end),
             false => self.followed_all(),
         }
     }
 
-    fn followed_with(&self, ordered: LogOffset) -> LogOffset {
+    fn followed_with(&self, linearizable: LogOffset) -> LogOffset {
         match self.rests.load(Ordering::Acquire) {
-            true => ordered,
-            false => ordered.min(self.acknowledged()),
+            true => linearizable,
+            false => linearizable.min(self.acknowledged()),
         }
     }
 
     /// Whether it has acknowledged a record that ends there, of whatever kind.
     pub(crate) fn has_in_any_case(&self, offset: LogOffset) -> bool {
-        self.ordered.acknowledged() >= offset
+        self.linearizable.acknowledged() >= offset
             && self.lacks.is_empty()
             && (self.rests.load(Ordering::Acquire) || self.has(offset, true))
     }

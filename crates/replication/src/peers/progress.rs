@@ -10,7 +10,7 @@ use crate::linearizable::precopy::Sent;
 
 /// How far a peer has followed changes that have one order, in this node's log.
 #[derive(Default)]
-pub struct Following {
+pub struct Progress {
     end: AtomicU64,
     /// The end of the last batch whose acknowledgement it may delay.
     delayed_end: AtomicU64,
@@ -28,7 +28,7 @@ pub struct Following {
     changed: Notify,
 }
 
-impl Following {
+impl Progress {
     /// Resolves when anything about the peer changes after this call. For one task at a time.
     pub fn changed(&self) -> impl Future<Output = ()> + '_ {
         self.changed.notified()

@@ -29,7 +29,7 @@ pub async fn watch_silence(replication: Arc<Replication>) {
     loop {
         // An eventually consistent replica has to notice its own pauses, in which others write without it.
         timer
-            .tick_fast_if(replication.engine.store().is_merging())
+            .tick_fast_if(replication.engine.store().has_eventual_databases())
             .await;
         activity.count_down();
         if looked_at.elapsed() > STILL_AFTER {
@@ -40,10 +40,10 @@ pub async fn watch_silence(replication: Arc<Replication>) {
         let mut is_fewer = before & !connected != 0;
         for peer in replication.peers.all().iter().skip(1) {
             peer.look();
-            peer.ordered.replies.expire(looked_at);
-            if peer.ordered.replies.has_unconfirmed() {
+            peer.linearizable.replies.expire(looked_at);
+            if peer.linearizable.replies.has_unconfirmed() {
                 // Its stream has no timer to request delayed acknowledgements.
-                peer.ordered.notify();
+                peer.linearizable.notify();
             }
             let is_live = peer.is_live();
             let was_live = live.insert(peer.index, is_live) == Some(true);
@@ -54,7 +54,7 @@ pub async fn watch_silence(replication: Arc<Replication>) {
                 replication.prepare_vote(peer);
             }
             // A peer that lives, but whose writes do not come here, may write with others.
-            let is_missed = is_live && !replication.merging.receivers.hears(peer.id);
+            let is_missed = is_live && !replication.eventual.receivers.hears(peer.id);
             if was_live && !is_live || is_missed {
                 replication.set_behind_with(peer);
                 is_fewer |= !is_live;
@@ -62,7 +62,7 @@ pub async fn watch_silence(replication: Arc<Replication>) {
         }
         replication.peers.look();
         if is_fewer {
-            replication.ordered.look();
+            replication.linearizable.look();
             replication.waiters.marks_moved();
         }
         // A long script may keep a worker from doing so.

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use coterie_base::databases::Databases;
 use coterie_cluster::topology::{self, Policy, Step, Topology};
+use coterie_consensus::Sets;
 use coterie_disk::wal::Durability;
-use coterie_order::Sets;
 use coterie_protocol::{DatabaseId, Epoch, NodeId, PartitionId};
 use coterie_store::effect::Effects;
 use coterie_store::linearizable::intents::Intent;
@@ -73,7 +73,7 @@ impl Routes {
         let own = topology.members.get(&peers.own().id);
         for (id, member) in &topology.members {
             let peer = peers.get_or_add(*id)?;
-            peer.set_actor(member.actor);
+            peer.set_incarnation(member.incarnation);
             if topology.leader_zone() == Some(member.zone.as_str()) {
                 leader_zone |= peer.bit();
             }
@@ -256,7 +256,7 @@ impl Routes {
 
 /// Returns whether the old and the new replicas of a partition decide together (R12).
 fn is_joint(placement: &topology::Placement) -> bool {
-    coterie_base::test_hooks::plant!(NewSetDecidesAlone, return false);
+    coterie_base::test_hooks::inject_bug!(NewSetDecidesAlone, return false);
     placement
         .change
         .as_ref()

@@ -12,8 +12,8 @@ use coterie_base::working_memory::{Consumer, Reservation};
 use coterie_cluster::transport::{CallId, Inbound, Service};
 use coterie_disk::wal::{LogOffset, NoRoom};
 use coterie_engine::tiering::preloading::Missing;
-use coterie_protocol::{Actor, NodeId};
-use coterie_store::Half;
+use coterie_protocol::{Incarnation, NodeId};
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::Effect;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -53,7 +53,7 @@ impl Replication {
 
 /// Applies one kind of records.
 pub(crate) trait Intake: Send + 'static {
-    const HALF: Half;
+    const HALF: ConsistencyMode;
 
     fn new(source: Source) -> Self;
 
@@ -107,7 +107,7 @@ impl Intakes {
                 (mpsc::channel(QUEUED_BATCHES_MAX), Current::default());
             let source = Source {
                 replication: replication.clone(),
-                half: I::HALF,
+                mode: I::HALF,
                 current: current.clone(),
                 taken: Vec::new(),
                 deferred: Vec::new(),
@@ -174,12 +174,12 @@ async fn handle<I: Intake>(intake: &mut I, message: &Message) -> Result<(), Malf
         };
     };
     source.acknowledge().await;
-    let actor = Actor(Reader::new(&message.body).u16()?);
+    let incarnation = Incarnation(Reader::new(&message.body).u16()?);
     source.current.store(Some(from.clone()));
     let engine = &source.replication.engine;
     let followed = match I::HALF {
-        Half::Ordered => engine.followed_up_to(actor),
-        Half::Merging => engine.received(Half::Merging, actor),
+        ConsistencyMode::Linearizable => engine.followed_up_to(incarnation),
+        ConsistencyMode::Eventual => engine.received(ConsistencyMode::Eventual, incarnation),
     };
     from.reply(call, &intake.begin(from.node(), followed));
     Ok(())
@@ -188,7 +188,7 @@ async fn handle<I: Intake>(intake: &mut I, message: &Message) -> Result<(), Malf
 /// A batch that is taken in, and not acknowledged yet.
 pub(crate) struct Taken {
     pub from: Arc<Inbound>,
-    pub actor: Actor,
+    pub incarnation: Incarnation,
     pub end: LogOffset,
     /// Part of the own log that has to be safe first.
     pub local: Local,
@@ -200,7 +200,7 @@ pub(crate) struct Taken {
 /// The stream of one sender.
 pub(crate) struct Source {
     pub replication: Arc<Replication>,
-    half: Half,
+    mode: ConsistencyMode,
     current: Current,
     taken: Vec<Taken>,
     /// Work that waits for the acknowledgement of these batches.
@@ -280,7 +280,7 @@ impl Source {
         let engine = &self.replication.engine;
         for batch in self.taken.drain(..) {
             batch.local.reached(engine.log()).await;
-            engine.note_received(self.half, batch.actor, batch.end);
+            engine.note_received(self.mode, batch.incarnation, batch.end);
             batch.from.push_or_delay(
                 batch.acknowledgement.0,
                 &batch.acknowledgement.1,

@@ -1,7 +1,7 @@
 //! Compresses messages that copy data between nodes. A compressed message is [`MARK`] and a Zstandard frame.
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_disk::tier::compression;
 
 use crate::wire::Malformed;
@@ -19,7 +19,7 @@ pub(crate) async fn compress(body: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let body = body.to_vec();
-    aside(move || Some([&MARK[..], &compression::compress(&body)?].concat())).await
+    offload(move || Some([&MARK[..], &compression::compress(&body)?].concat())).await
 }
 
 /// Returns the original of a message that may be compressed.
@@ -28,7 +28,7 @@ pub(crate) async fn expand(body: &Bytes) -> Result<Bytes, Malformed> {
         return Ok(body.clone());
     }
     let frame = body.slice(MARK.len()..);
-    let expanded = aside(move || compression::decompress(&frame, BYTES_MAX)).await;
+    let expanded = offload(move || compression::decompress(&frame, BYTES_MAX)).await;
     expanded.map(Bytes::from).map_err(|_| Malformed)
 }
 

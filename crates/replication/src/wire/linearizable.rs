@@ -5,7 +5,7 @@
 //!
 //! | part | content |
 //! | --- | --- |
-//! | head | epoch `u64`, actor `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up, 8 the answer may be delayed), tag 6, offset `u64` that all nodes have |
+//! | head | epoch `u64`, incarnation `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up, 8 the answer may be delayed), tag 6, offset `u64` that all nodes have |
 //! | change, tag 0 | end `u64`, version `u64`, partition `u16`, database `u16`, effects as `u32` and bytes |
 //! | start, tag 1 | end `u64`, partition `u16`, body as `u32` and bytes |
 //! | filling begins, tag 2 | partition `u16`, term `u64` |
@@ -21,9 +21,9 @@
 //! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, promised term `u64`,
 //! whether the copy is in step `u8`.
 
+use coterie_consensus::{Grant, Position, Standing, Term};
 use coterie_disk::wal::{LogOffset, Record};
-use coterie_order::{Grant, Position, Standing, Term};
-use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::wire::{Malformed, Reader, put_bytes};
@@ -42,7 +42,7 @@ pub enum Ask {
         partitions: Vec<Vacancy>,
     },
     /// "Promise me these terms." Without any: "Sync your log, promises will follow."
-    Promise {
+    Vote {
         /// Epoch of the asker's replica sets.
         epoch: Epoch,
         /// Partitions and terms.
@@ -67,7 +67,7 @@ pub enum Ask {
         databases: Vec<(PartitionId, u64, Vec<u8>)>,
     },
     /// "My copies of these partitions are not in step."
-    Apart {
+    OutOfSync {
         /// Partitions, and the terms that were promised.
         copies: Vec<(PartitionId, u64)>,
     },
@@ -79,29 +79,29 @@ pub type Told = Option<Claim>;
 /// Standing of a replica's copy, as it comes with a promise.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Claim {
-    promised: u64,
+    voted_term: u64,
     term: u64,
     end: u64,
-    filling: Option<u64>,
-    is_short: bool,
+    snapshot_transfer: Option<u64>,
+    may_have_lost_log: bool,
 }
 
 impl Claim {
     /// Returns what to tell of a copy.
-    pub fn new(promised: Term, standing: Standing) -> Claim {
+    pub fn new(voted_term: Term, standing: Standing) -> Claim {
         Claim {
-            promised: promised.to_bits(),
+            voted_term: voted_term.to_bits(),
             term: standing.position.term.to_bits(),
             end: standing.position.end.to_u64(),
-            filling: standing.filling.map(Term::to_bits),
-            is_short: standing.is_short,
+            snapshot_transfer: standing.snapshot_transfer.map(Term::to_bits),
+            may_have_lost_log: standing.may_have_lost_log,
         }
     }
 
     /// Returns the highest term that the replica had promised when it was asked, perhaps apart from the asker's.
     /// With a vote, earlier versions tell the new term instead.
-    pub fn promised(&self) -> Term {
-        Term::from_bits(self.promised)
+    pub fn voted_term(&self) -> Term {
+        Term::from_bits(self.voted_term)
     }
 
     /// Returns the standing of the copy.
@@ -109,8 +109,8 @@ impl Claim {
         let end = LogOffset::from_u64(self.end);
         Standing {
             position: Position::new(Term::from_bits(self.term), end),
-            filling: self.filling.map(Term::from_bits),
-            is_short: self.is_short,
+            snapshot_transfer: self.snapshot_transfer.map(Term::from_bits),
+            may_have_lost_log: self.may_have_lost_log,
         }
     }
 }
@@ -143,7 +143,7 @@ pub const LEASE: &[u8; 8] = b"\0\0LEASE\0";
 /// An answer to [`Ask`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// To `Standing` and `Promise`: for each partition.
+    /// To `Standing` and `Vote`: for each partition.
     Standings(Vec<Told>),
 
     /// To `Close`: whether they are closed.
@@ -180,7 +180,7 @@ pub enum Item<'a> {
     /// The copy of the receiver is filled from here on.
     Fill(PartitionId, Term),
     /// Part of the leader's copy.
-    Piece {
+    SnapshotChunk {
         /// The partition.
         partition: PartitionId,
         /// The leader's term.
@@ -214,7 +214,7 @@ impl Item<'_> {
             Item::Change { partition, .. }
             | Item::Start { partition, .. }
             | Item::Fill(partition, _)
-            | Item::Piece { partition, .. }
+            | Item::SnapshotChunk { partition, .. }
             | Item::Filled(partition, _)
             | Item::Modes { partition, .. } => partition,
         }
@@ -227,9 +227,9 @@ const EVERYWHERE: u8 = 6;
 pub(crate) const CHANGE_HEAD_BYTES: usize = 25;
 
 /// Begins a batch. [`end_batch`] completes its head.
-pub fn begin_batch(epoch: Epoch, actor: Actor, out: &mut Vec<u8>) {
+pub fn begin_batch(epoch: Epoch, incarnation: Incarnation, out: &mut Vec<u8>) {
     out.extend_from_slice(&epoch.0.to_le_bytes());
-    out.extend_from_slice(&actor.0.to_le_bytes());
+    out.extend_from_slice(&incarnation.0.to_le_bytes());
     out.extend_from_slice(&[0; 9]);
     out.push(EVERYWHERE);
     out.extend_from_slice(&[0; 8]);
@@ -293,7 +293,7 @@ impl Item<'_> {
                 out.extend_from_slice(&partition.0.to_le_bytes());
                 out.extend_from_slice(&term.to_bits().to_le_bytes());
             }
-            Item::Piece {
+            Item::SnapshotChunk {
                 partition,
                 term,
                 database,
@@ -354,7 +354,7 @@ pub struct Batch<'a> {
     /// Epoch of the sender.
     pub epoch: Epoch,
     /// The sender.
-    pub actor: Actor,
+    pub incarnation: Incarnation,
     /// Up to where it brings the receiver.
     pub end: LogOffset,
     /// Its properties.
@@ -388,14 +388,18 @@ impl<'a> Batch<'a> {
     /// Reads the head of a batch.
     pub fn new(body: &'a [u8]) -> Result<Self, Malformed> {
         let mut items = Reader::new(body);
-        let (epoch, actor, end) = (Epoch(items.u64()?), Actor(items.u16()?), items.offset()?);
+        let (epoch, incarnation, end) = (
+            Epoch(items.u64()?),
+            Incarnation(items.u16()?),
+            items.offset()?,
+        );
         let flags = items.u8()?;
         if items.u8()? != EVERYWHERE {
             return Err(Malformed);
         }
         Ok(Batch {
             epoch,
-            actor,
+            incarnation,
             end,
             about: About {
                 synced: flags & 1 != 0,
@@ -425,7 +429,7 @@ impl<'a> Batch<'a> {
                 body: from.bytes()?,
             },
             2 => Item::Fill(PartitionId(from.u16()?), term(from.u64()?)),
-            3 => Item::Piece {
+            3 => Item::SnapshotChunk {
                 partition: PartitionId(from.u16()?),
                 term: term(from.u64()?),
                 database: DatabaseId(from.u16()?),
@@ -462,37 +466,37 @@ impl<'a> Iterator for Batch<'a> {
 
 /// How a follower stands to a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct News {
+pub struct ReplicaStatus {
     /// The partition.
     pub partition: PartitionId,
     /// The highest term that it has promised.
-    pub promised: Term,
+    pub voted_term: Term,
     /// Whether its copy has everything of that term.
-    pub in_step: bool,
+    pub in_sync: bool,
 }
 
 /// Encodes an acknowledgement.
-pub fn acknowledgement(offset: LogOffset, news: &[News]) -> Vec<u8> {
+pub fn acknowledgement(offset: LogOffset, news: &[ReplicaStatus]) -> Vec<u8> {
     let mut out = Vec::with_capacity(8 + 11 * news.len());
     out.extend_from_slice(&offset.to_u64().to_le_bytes());
     for news in news {
         out.extend_from_slice(&news.partition.0.to_le_bytes());
-        out.extend_from_slice(&news.promised.to_bits().to_le_bytes());
-        out.push(u8::from(news.in_step));
+        out.extend_from_slice(&news.voted_term.to_bits().to_le_bytes());
+        out.push(u8::from(news.in_sync));
     }
     out
 }
 
 /// Decodes an acknowledgement.
-pub fn read_acknowledgement(body: &[u8]) -> Result<(LogOffset, Vec<News>), Malformed> {
+pub fn read_acknowledgement(body: &[u8]) -> Result<(LogOffset, Vec<ReplicaStatus>), Malformed> {
     let mut reader = Reader::new(body);
     let offset = reader.offset()?;
     let mut news = Vec::new();
     while !reader.is_empty() {
-        news.push(News {
+        news.push(ReplicaStatus {
             partition: PartitionId(reader.u16()?),
-            promised: Term::from_bits(reader.u64()?),
-            in_step: reader.u8()? != 0,
+            voted_term: Term::from_bits(reader.u64()?),
+            in_sync: reader.u8()? != 0,
         });
     }
     Ok((offset, news))
@@ -566,7 +570,7 @@ mod tests {
                 body: bytes,
             },
             2 => Item::Fill(partition, term),
-            3 => Item::Piece {
+            3 => Item::SnapshotChunk {
                 partition,
                 term,
                 database,
@@ -591,19 +595,19 @@ mod tests {
             items in prop::collection::vec((0u8..6, any::<u64>(), prop::collection::vec(any::<u8>(), 0..30)), 0..6),
         ) {
             let mut body = Vec::new();
-            begin_batch(Epoch(3), Actor(7), &mut body);
+            begin_batch(Epoch(3), Incarnation(7), &mut body);
             let items: Vec<Item<'_>> = items.iter().map(|(tag, number, bytes)| item(*tag, *number, bytes)).collect();
             items.iter().for_each(|item| item.put(&mut body));
             let about = About { synced, gap, caught_up, everywhere: LogOffset::from_u64(end / 2) };
             end_batch(LogOffset::from_u64(end), about, &mut body);
             let batch = Batch::new(&body).unwrap();
-            prop_assert_eq!((batch.epoch, batch.actor, batch.end.to_u64()), (Epoch(3), Actor(7), end));
+            prop_assert_eq!((batch.epoch, batch.incarnation, batch.end.to_u64()), (Epoch(3), Incarnation(7), end));
             prop_assert_eq!(batch.about, about);
             prop_assert_eq!(batch.collect::<Result<Vec<_>, _>>().unwrap(), items);
         }
 
         #[test]
-        fn fuzz_ordered_bodies(body in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn fuzz_linearizable_bodies(body in prop::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(batch) = Batch::new(&body) {
                 let _ = batch.count();
             }

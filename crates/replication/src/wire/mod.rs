@@ -4,9 +4,9 @@
 //!
 //! | service | direction | body |
 //! | --- | --- | --- |
-//! | `Records` call | to a replica | actor `u16`: "how far have you followed that log?" |
+//! | `Records` call | to a replica | incarnation `u16`: "how far have you followed that log?" |
 //! | … reply | back | offset `u64`, 0 `u64` |
-//! | `Records` | to a replica | epoch `u64`, actor `u16`, end `u64`, then records: end `u64`, start `u64`, version `u64`, partition `u16`, database `u16`, effects `bytes` |
+//! | `Records` | to a replica | epoch `u64`, incarnation `u16`, end `u64`, then records: end `u64`, start `u64`, version `u64`, partition `u16`, database `u16`, effects `bytes` |
 //! | `DurableRecords` | to a replica | the same; acknowledged when it is on the disk, whatever the replica's own setting |
 //! | `Acknowledge` push | back | offset `u64`; nodes of earlier versions may append more |
 //! | `Execute` call | to a replica | see [`coterie_protocol::internal::execute`] |
@@ -21,7 +21,7 @@ use coterie_disk::wal::LogOffset;
 pub use coterie_protocol::internal::execute::{
     ExecuteHead, execution, let_pass_on, may_be_passed_on, read_execution,
 };
-use coterie_protocol::{Actor, DatabaseId, Epoch, PartitionId, Version};
+use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId, Version};
 
 /// A body that ends too early, or is none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -119,9 +119,9 @@ pub struct SentRecord<'a> {
 }
 
 /// Begins a batch of records. Its end is set by [`end_records`].
-pub fn begin_records(epoch: Epoch, actor: Actor, out: &mut Vec<u8>) {
+pub fn begin_records(epoch: Epoch, incarnation: Incarnation, out: &mut Vec<u8>) {
     out.extend_from_slice(&epoch.0.to_le_bytes());
-    out.extend_from_slice(&actor.0.to_le_bytes());
+    out.extend_from_slice(&incarnation.0.to_le_bytes());
     out.extend_from_slice(&[0; 8]);
 }
 
@@ -155,7 +155,7 @@ pub struct ReceivedRecords<'a> {
     /// The epoch its sender was in.
     pub epoch: Epoch,
     /// Whose records they are.
-    pub actor: Actor,
+    pub incarnation: Incarnation,
     /// How far they bring the receiver.
     pub end: LogOffset,
     records: Reader<'a>,
@@ -167,7 +167,7 @@ impl<'a> ReceivedRecords<'a> {
         let mut reader = Reader::new(body);
         Ok(ReceivedRecords {
             epoch: Epoch(reader.u64()?),
-            actor: Actor(reader.u16()?),
+            incarnation: Incarnation(reader.u16()?),
             end: reader.offset()?,
             records: reader,
         })
@@ -274,7 +274,7 @@ mod tests {
         #[test]
         fn records_round_trip(
             epoch in any::<u64>(),
-            actor in any::<u16>(),
+            incarnation in any::<u16>(),
             end in offset(),
             records in prop::collection::vec(
                 (offset(), offset(), any::<u64>(), any::<u16>(), any::<u16>(), prop::collection::vec(any::<u8>(), 0..40)),
@@ -293,12 +293,12 @@ mod tests {
                 })
                 .collect();
             let mut body = Vec::new();
-            begin_records(Epoch(epoch), Actor(actor), &mut body);
+            begin_records(Epoch(epoch), Incarnation(incarnation), &mut body);
             prop_assert_eq!(body.len(), EMPTY_RECORDS_BYTES);
             sent.iter().for_each(|record| put_record(record, &mut body));
             end_records(end, &mut body);
             let received = ReceivedRecords::new(&body).unwrap();
-            prop_assert_eq!((received.epoch.0, received.actor.0, received.end), (epoch, actor, end));
+            prop_assert_eq!((received.epoch.0, received.incarnation.0, received.end), (epoch, incarnation, end));
             let read: Vec<_> = received.collect::<Result<_, _>>().unwrap();
             prop_assert_eq!(read, sent);
         }

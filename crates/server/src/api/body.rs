@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::working_memory::{Consumer, Reservation, SMALL_BYTES};
 use coterie_executor::{CommandError, working_memory};
 use flate2::bufread::MultiGzDecoder;
@@ -183,5 +183,5 @@ pub async fn convert<T: Send + 'static>(
     if bytes <= OFFLOAD_BYTES {
         return work();
     }
-    aside(work).await
+    offload(work).await
 }

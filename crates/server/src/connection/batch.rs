@@ -139,7 +139,7 @@ impl<S: Stream> Connection<S> {
             Outcome::Replied if self.session.close_after_reply => Progress::Close,
             Outcome::Replied if self.session.monitor || is_full => Progress::Flush,
             Outcome::Replied => return (done, None),
-            Outcome::Later(Delay::Aside(needs)) => {
+            Outcome::Later(Delay::Offload(needs)) => {
                 commands.add(1);
                 Progress::Aside(needs, bytes())
             }

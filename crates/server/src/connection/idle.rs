@@ -33,7 +33,7 @@ impl<S: Stream> Connection<S> {
         self.settle().await?;
         self.take_next_messages();
         if self.output.unsent() <= SENT_BYTES_MAX && !self.has_read_ahead {
-            self.wait_in_rounds().await;
+            self.wait_in_batched_io().await;
         }
         if self.output.unsent() > 0 {
             self.send().await?;
@@ -45,7 +45,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Ends when there is input or a message, when the replies could not be sent, or when the client is silent.
-    async fn wait_in_rounds(&mut self) {
+    async fn wait_in_batched_io(&mut self) {
         let Some(socket) = self.stream.socket() else {
             return;
         };

@@ -30,7 +30,7 @@ use coterie_executor::session::Session;
 use coterie_executor::statistics::Pending;
 use coterie_executor::telemetry::request_latency::Phase;
 use coterie_executor::turns::{Wakeup, after_others, is_alone};
-use coterie_executor::{Haste, commit, table};
+use coterie_executor::{OffloadPolicy, commit, table};
 use coterie_protocol::{ReplyWriter, Scanner};
 use coterie_store::Prefetch;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -131,7 +131,7 @@ impl<S: Stream> Connection<S> {
             node,
             blocked: None,
             session: Session {
-                haste: Haste::Shared,
+                offload_policy: OffloadPolicy::Shared,
                 ..session
             },
             scanner: Scanner::new(),

@@ -9,7 +9,7 @@ use coterie_engine::transaction::long_commands::Needs;
 use coterie_executor::batch::Batch;
 use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
-use coterie_executor::offload::run_aside;
+use coterie_executor::offload::run_offloaded;
 use coterie_executor::pipeline::attempt::{Outcome, attempt};
 use coterie_executor::retry::{Retry, Thread, retry};
 use coterie_executor::session::Session;
@@ -72,7 +72,7 @@ impl<S: Stream> Retry for Long<'_, S> {
         connection.incomplete = true;
         connection.resume_timer();
         connection.session.origin.client.details.lock().is_busy = true;
-        let outcome = run_aside(
+        let outcome = run_offloaded(
             node,
             (&mut connection.session, &mut connection.output.bytes),
             (needs.clone(), self.keepable.clone()),

@@ -11,9 +11,10 @@ use coterie_base::wakeups::without_wakeups;
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_cluster::transport::{CallId, Inbound};
 use coterie_config::acl::Account;
+use coterie_consensus::Term;
 use coterie_executor::admission::permissions;
 use coterie_executor::batch::Batch;
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::commit;
 use coterie_executor::context::Context;
 use coterie_executor::delay::Delay;
@@ -26,7 +27,6 @@ use coterie_executor::session::Session;
 use coterie_executor::spec::Handler;
 use coterie_executor::statistics::Pending;
 use coterie_executor::turns::Wakeup;
-use coterie_order::Term;
 use coterie_protocol::internal::batch::Call;
 use coterie_protocol::{PartitionId, Request};
 use coterie_replication::peers::lacking::Partitions;
@@ -87,7 +87,7 @@ impl ForwardedBatch {
             .map_or(0, |last| last + 1);
         let terms = items[..writing]
             .iter()
-            .map(|it| node.engine.store().promised(it.partition).0);
+            .map(|it| node.engine.store().voted_term(it.partition).0);
         let user =
             (!head.rights.is_empty()).then(|| permissions::account_of_rights(node, &head.rights));
         // Its node then sends each request by itself, and learns the reason if that remains.
@@ -123,7 +123,7 @@ impl ForwardedBatch {
     /// Executes requests on this thread. A script or transaction that turns out to be long is rolled back, and has to wait.
     /// Returns `Replied` once the batch is to be answered, and otherwise the outcome of the next request.
     pub(crate) fn run_here(&mut self, node: &Arc<Node>) -> Outcome {
-        self.session.haste = Haste::offloading();
+        self.session.offload_policy = OffloadPolicy::offloading();
         let (stop, owes_wakeup) = without_wakeups(|| self.run(node));
         if owes_wakeup {
             drop(Wakeup::take_on(node));
@@ -144,7 +144,7 @@ impl ForwardedBatch {
         });
         match outcome {
             // The partition of the next request stays locked.
-            Outcome::Replied if !cursor.is_due(&self.out) => Outcome::Later(Delay::Aside(None)),
+            Outcome::Replied if !cursor.is_due(&self.out) => Outcome::Later(Delay::Offload(None)),
             outcome => outcome,
         }
     }
@@ -315,7 +315,7 @@ impl FrontEnd for Cursor {
             session.outstanding.withhold_from(start);
         }
         self.ends.push(out.len());
-        coterie_base::test_hooks::plant!(IgnoresPredecessor, return);
+        coterie_base::test_hooks::inject_bug!(IgnoresPredecessor, return);
         let item = &self.call.items[index];
         if item.writes && index + 1 < self.terms.len() && !is_recorded {
             self.interrupted

@@ -38,7 +38,7 @@ use coterie_executor::turns::Wakeup;
 use coterie_executor::waiting::message::{Answer, Verb};
 use coterie_executor::{CommandResult, scatter, table};
 use coterie_protocol::internal::batch::{Call, queue_of};
-use coterie_protocol::{Actor, NodeId, OwnedRequest, PartitionId, RespVersion};
+use coterie_protocol::{Incarnation, NodeId, OwnedRequest, PartitionId, RespVersion};
 use coterie_replication::wire::{self, ExecuteHead};
 use tokio::sync::{mpsc, oneshot};
 
@@ -305,7 +305,7 @@ impl Dispatcher<'_> {
         }
         forwarded.session.payload = std::mem::take(&mut self.payload);
         if forwarded.may_take_long() {
-            return Box::pin(self.execute_unit(forwarded)).await;
+            return Box::pin(self.execute_transaction(forwarded)).await;
         }
         match forwarded.execute_short(node).await {
             Ok(executed) => self.reply(forwarded, executed),
@@ -316,7 +316,7 @@ impl Dispatcher<'_> {
     async fn execute_late(&mut self, forwarded: Forwarded, delay: Option<Delay>) {
         let turn = self.lanes.join(&forwarded.claim(self.node));
         let from = forwarded.to.0.clone();
-        let is_long = matches!(delay, Some(Delay::Aside(_)));
+        let is_long = matches!(delay, Some(Delay::Offload(_)));
         let answer = forwarded.answer_in_turn(self.node.clone(), turn, delay);
         self.late.spawn(from, answer).await;
         if is_long {
@@ -326,7 +326,7 @@ impl Dispatcher<'_> {
     }
 
     /// Executes a script or a transaction, which may turn out to be late.
-    async fn execute_unit(&mut self, mut forwarded: Forwarded) {
+    async fn execute_transaction(&mut self, mut forwarded: Forwarded) {
         let (node, from) = (self.node.clone(), forwarded.to.0.clone());
         let claim = forwarded.claim(&node);
         let (on_time, late) = oneshot::channel();
@@ -403,11 +403,11 @@ fn admit(node: &Node, forwarded: &mut Forwarded, head: &ExecuteHead) -> CommandR
     forwarded.check_age(node)
 }
 
-/// Sends a request on to the node with an actor, and the answer back.
-fn pass_on(node: &Node, actor: u64, body: &[u8], (from, call): (Arc<Inbound>, CallId)) {
+/// Sends a request on to the node with an incarnation, and the answer back.
+fn pass_on(node: &Node, incarnation: u64, body: &[u8], (from, call): (Arc<Inbound>, CallId)) {
     let peer = node
         .replication()
-        .and_then(|it| it.peer_of(Actor(actor.try_into().ok()?)));
+        .and_then(|it| it.peer_of(Incarnation(incarnation.try_into().ok()?)));
     let called = peer.and_then(|peer| Some((peer.link()?.call(Service::Execute, body), peer)));
     let Some((answer, peer)) = called else {
         return from.reply(call, &Answer::Gone.encode());

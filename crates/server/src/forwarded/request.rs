@@ -5,14 +5,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::test_hooks::has_threads;
 use coterie_base::working_memory::Consumer;
 use coterie_cluster::transport::{CallId, Inbound, sending_time};
 use coterie_engine::transaction::long_commands::{End, Needs};
 use coterie_executor::batch::Batch;
 use coterie_executor::blocking::Places;
-use coterie_executor::call::offload_policy::Haste;
+use coterie_executor::call::offload_policy::OffloadPolicy;
 use coterie_executor::call::size::request_bytes;
 use coterie_executor::delay::Delay;
 use coterie_executor::node::Node;
@@ -132,7 +132,7 @@ impl Forwarded {
         if self.place.is_some() {
             return match self.long_command(node) {
                 Some(end) => Err(Delay::Behind(end)),
-                None if self.locked_partition(node).is_some() => Err(Delay::Aside(None)),
+                None if self.locked_partition(node).is_some() => Err(Delay::Offload(None)),
                 None if node.distributed.may_hold_locks()
                     || node.engine.store().may_have_stubs() =>
                 {
@@ -208,9 +208,9 @@ impl Forwarded {
 
     fn attempt_here(&mut self, node: &Arc<Node>) -> Outcome {
         if self.locked_partition(node).is_some() {
-            return Outcome::Later(Delay::Aside(Some(self.needs(node))));
+            return Outcome::Later(Delay::Offload(Some(self.needs(node))));
         }
-        self.session.haste = Haste::offloading();
+        self.session.offload_policy = OffloadPolicy::offloading();
         let (session, request) = (&mut self.session, self.request.request());
         Batch::with(node, |batch| {
             attempt(node, session, request, &mut self.out, batch)
@@ -229,9 +229,9 @@ impl Forwarded {
     }
 
     /// Tries a script or a transaction, which counts as a long command once it has taken long.
-    async fn attempt_unit(&mut self, node: &Arc<Node>) -> Result<Outcome, JoinError> {
+    async fn attempt_transaction(&mut self, node: &Arc<Node>) -> Result<Outcome, JoinError> {
         let needs = self.needs(node);
-        let mut attempt = pin!(self.attempt_aside(node, None));
+        let mut attempt = pin!(self.attempt_offloaded(node, None));
         if let Ok(outcome) = timeout(LATE_AFTER, &mut attempt).await {
             return outcome;
         }
@@ -239,7 +239,7 @@ impl Forwarded {
         attempt.await
     }
 
-    async fn attempt_aside(
+    async fn attempt_offloaded(
         &mut self,
         node: &Arc<Node>,
         needs: Option<Needs>,
@@ -295,9 +295,9 @@ impl Retry for Forwarded {
         if !self.to.0.room_for_replies().await {
             return Ok(Executed::Lost);
         }
-        let is_unit = self.may_take_long();
+        let is_transaction = self.may_take_long();
         let _permit = match thread {
-            _ if is_unit => Some(node.long_commands.unit_thread().await),
+            _ if is_transaction => Some(node.long_commands.unit_thread().await),
             Thread::Offloaded(_) => Some(node.long_commands.thread().await),
             Thread::Current => None,
         };
@@ -317,8 +317,8 @@ impl Retry for Forwarded {
             return Ok(Executed::Lost);
         }
         let outcome = match thread {
-            _ if is_unit => self.attempt_unit(node).await,
-            Thread::Offloaded(needs) => self.attempt_aside(node, needs.clone()).await,
+            _ if is_transaction => self.attempt_transaction(node).await,
+            Thread::Offloaded(needs) => self.attempt_offloaded(node, needs.clone()).await,
             Thread::Current => Ok(self.attempt_here(node)),
         };
         outcome.map_or(Ok(Executed::Lost), executed)
@@ -348,7 +348,7 @@ impl Retry for Short<'_> {
 
 /// Returns whether a command is a script or a transaction, of which nobody knows before how long it takes.
 pub(super) fn may_take_long(spec: &CommandSpec) -> bool {
-    matches!(spec.handler, Handler::Script(_) | Handler::Unit(_)) && has_threads()
+    matches!(spec.handler, Handler::Script(_) | Handler::Transaction(_)) && has_threads()
 }
 
 /// Returns whether writes of this size were sent so long ago that they must not be executed.
@@ -380,5 +380,5 @@ fn executed(outcome: Outcome) -> Result<Executed, Delay> {
 /// at most one such thread for each partition.
 async fn wait_for_lock(node: Arc<Node>, id: PartitionId) {
     let _running = node.long_commands.begin_locked(Needs::Some(vec![id]));
-    aside(move || drop(node.engine.store().lock(id))).await;
+    offload(move || drop(node.engine.store().lock(id))).await;
 }

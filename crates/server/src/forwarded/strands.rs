@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::strand::{Affinity, Strand};
-use coterie_base::supervision::lasting;
+use coterie_base::supervision::supervised;
 use coterie_cluster::transport::Activity;
 use coterie_executor::node::Node;
 use tokio::runtime::Handle;
@@ -22,7 +22,7 @@ pub(super) fn start(node: &Node, count: usize) -> Option<Arc<[Arc<Strand>]>> {
     let home = start_home();
     strands.iter().for_each(|it| it.set_home(home.clone()));
     let watched = strands.clone();
-    tokio::spawn(lasting("watch-forwarded", move || {
+    tokio::spawn(supervised("watch-forwarded", move || {
         watch(watched.clone(), links.clone(), activity.clone())
     }));
     Some(strands)

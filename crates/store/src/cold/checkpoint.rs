@@ -3,13 +3,13 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use coterie_disk::tier::Address;
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 
 use crate::effect::{Effect, Effects, MalformedEffect, Stamped};
 use crate::partition::discard;
 use crate::value::state::KeyState;
 use crate::value::stub::{Stub, Summary};
-use crate::{AccessClock, Entry, Half, Kind, Merged, Partition, Parts};
+use crate::{AccessClock, ConsistencyMode, Entry, Kind, Merged, Partition, Parts};
 
 const MALFORMED: MalformedEffect = MalformedEffect { at: 0 };
 
@@ -24,7 +24,7 @@ impl Partition {
             out.extend(frame);
         }
         let key = entry.key();
-        if self.is_replicated() {
+        if self.is_eventually_consistent() {
             return KeyState::of(entry.duplicate(), true).encode(
                 database,
                 key,
@@ -53,7 +53,7 @@ impl Partition {
     ) -> Result<Option<Address>, MalformedEffect> {
         let (stub, effects) = split_stub(bytes).ok_or(MALFORMED)?;
         let address = stub.summary.address;
-        if self.is_replicated() {
+        if self.is_eventually_consistent() {
             self.merge_state(effects, Some(stub), access, clock)?;
             return Ok(address);
         }
@@ -75,7 +75,7 @@ impl Partition {
             encoding,
             expire_at,
             version,
-            actor: Actor::default(),
+            incarnation: Incarnation::default(),
             access,
         };
         let hash = self.hash(key);
@@ -105,7 +105,9 @@ impl Partition {
         {
             return Err(MALFORMED);
         }
-        for read in Stamped::new(DatabaseId::DEFAULT, Stamp::ZERO, effects).of(Half::Merging) {
+        for read in
+            Stamped::new(DatabaseId::DEFAULT, Stamp::ZERO, effects).of(ConsistencyMode::Eventual)
+        {
             let (database, effect, stamp) = read?;
             let key = effect.key().ok_or(MALFORMED)?;
             let merged = self.merge(database, &effect, stamp, clock);

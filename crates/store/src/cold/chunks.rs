@@ -1,4 +1,4 @@
-//! The chunks of module values, each of which goes to disk as a shelf of its own.
+//! The chunks of module values, each of which goes to disk as a page of its own.
 
 use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
@@ -6,7 +6,7 @@ use coterie_types::chunks::{Chunk, Chunks};
 
 use crate::value::cold::{ColdError, Wait};
 use crate::value::module::unshared;
-use crate::{ColdShelf, Entry, Partition, ShelfCopy};
+use crate::{ColdPage, Entry, PageCopy, Partition};
 
 /// A smaller chunk saves little beside its stub.
 const WORTHWHILE_BYTES: usize = 512;
@@ -24,11 +24,11 @@ impl Entry {
         self.own_chunks()?.overlapping(first..=first).next()
     }
 
-    pub(crate) fn cold_chunks(&self) -> impl Iterator<Item = &ColdShelf> {
+    pub(crate) fn cold_chunks(&self) -> impl Iterator<Item = &ColdPage> {
         let chunks = self.own_chunks().into_iter();
         chunks.flat_map(|it| {
             it.starting_at(0)
-                .filter_map(ColdShelf::of)
+                .filter_map(ColdPage::of)
                 .take(it.cold_len())
         })
     }
@@ -46,7 +46,7 @@ impl Entry {
     }
 
     /// Copies of the resident chunks that are worthwhile or have `bytes_min`, mostly from the oldest on.
-    pub(crate) fn chunk_copies(&self, bytes_min: usize) -> impl Iterator<Item = ShelfCopy> {
+    pub(crate) fn chunk_copies(&self, bytes_min: usize) -> impl Iterator<Item = PageCopy> {
         let resident = self.own_chunks().into_iter().flat_map(|chunks| {
             // The cold ones usually come first, and are then never visited.
             let all = chunks
@@ -55,7 +55,7 @@ impl Entry {
             all.filter(|it| !it.is_cold())
                 .take(chunks.len() - chunks.cold_len())
         });
-        resident.filter_map(move |it| ShelfCopy::of_chunk(it, bytes_min.min(WORTHWHILE_BYTES)))
+        resident.filter_map(move |it| PageCopy::of_chunk(it, bytes_min.min(WORTHWHILE_BYTES)))
     }
 
     /// Inserts a chunk in place of its other form. Snapshots keep that. The caller must update the memory account.
@@ -65,10 +65,7 @@ impl Entry {
     }
 
     /// Gives those cold chunks another stub for which there is one. O(chunks).
-    pub(crate) fn replace_cold_chunks(
-        &mut self,
-        other: impl FnMut(&ColdShelf) -> Option<ColdShelf>,
-    ) {
+    pub(crate) fn replace_cold_chunks(&mut self, other: impl FnMut(&ColdPage) -> Option<ColdPage>) {
         for cold in Vec::from_iter(self.cold_chunks().filter_map(other)) {
             self.set_chunk(cold.into_chunk());
         }
@@ -98,7 +95,7 @@ impl Partition {
             .find(database, key, 0)
             .and_then(|it| it.chunk_at(chunk.first));
         let outline = |it: &Chunk| (it.first, it.last, it.count, it.bytes().as_ptr());
-        !self.is_replicated()
+        !self.is_eventually_consistent()
             && found.is_some_and(|it| !it.is_cold() && outline(it) == outline(chunk))
     }
 
@@ -107,8 +104,8 @@ impl Partition {
         &self,
         entry: &'e Entry,
         address: Address,
-    ) -> Option<&'e ColdShelf> {
-        let first = self.cold.shared.shelves.get()?.chunk_at(address)?;
-        ColdShelf::of(entry.chunk_at(first)?).filter(|it| it.address() == address)
+    ) -> Option<&'e ColdPage> {
+        let first = self.cold.shared.pages.get()?.chunk_at(address)?;
+        ColdPage::of(entry.chunk_at(first)?).filter(|it| it.address() == address)
     }
 }

@@ -102,7 +102,7 @@ impl Partition {
         let kind = effect.edited_kind()?;
         let Some(entry) = self.find_stub(database, effect.key()?) else {
             return self
-                .cold_shelves_for(database, effect)
+                .cold_pages_for(database, effect)
                 .first()
                 .map(|it| it.address());
         };
@@ -209,7 +209,7 @@ impl Partition {
             && let Some((kind, key)) = effect.edited_kind().zip(effect.key())
         {
             self.require(database, key, kind);
-            self.require_shelves(database, effect);
+            self.require_pages(database, effect);
         }
     }
 
@@ -232,7 +232,7 @@ impl Partition {
                 .map(|value| entry.promote(value)),
             false if entry.own_chunks().is_some() => entry.promote_chunks(Wait::Required),
             false => entry
-                .cold_shelves()
+                .cold_pages()
                 .try_for_each(|it| it.load(Wait::Required)),
         };
         if loaded.is_ok() {

@@ -6,8 +6,8 @@
 mod checkpoint;
 mod chunks;
 mod loading;
+mod pages;
 mod replicas;
-mod shelves;
 mod spilling;
 #[cfg(test)]
 pub(crate) mod testing;

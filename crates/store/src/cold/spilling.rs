@@ -149,27 +149,27 @@ impl Partition {
 impl PartitionGuard<'_> {
     /// Whether a record is the value of its key in any database.
     pub fn refers_to(&self, key: &[u8], address: Address) -> bool {
-        self.halves.all().any(|half| {
-            half.database_with(key, address).is_some()
-                || half.shelf_stored_at(key, address).is_some()
+        self.subpartitions.all().any(|subpartition| {
+            subpartition.database_with(key, address).is_some()
+                || subpartition.page_stored_at(key, address).is_some()
         })
     }
 
     fn owner_of(&mut self, key: &[u8], address: Address) -> Option<(DatabaseId, &mut Partition)> {
-        self.halves
-            .all_mut()
-            .find_map(|half| Some((half.database_with(key, address)?, half)))
+        self.subpartitions.all_mut().find_map(|subpartition| {
+            Some((subpartition.database_with(key, address)?, subpartition))
+        })
     }
 
     /// Points a stub to a copy of its record. Returns whether there is such a stub.
     pub fn relocate(&mut self, key: &[u8], from: Address, to: Address) -> bool {
-        let Some((database, half)) = self.owner_of(key, from) else {
+        let Some((database, subpartition)) = self.owner_of(key, from) else {
             return self
-                .halves
+                .subpartitions
                 .all_mut()
-                .any(|half| half.relocate_shelf(key, from, to));
+                .any(|subpartition| subpartition.relocate_page(key, from, to));
         };
-        half.convert(database, key, |entry| {
+        subpartition.convert(database, key, |entry| {
             entry.edit_stub(|stub| stub.summary.address = Some(to))
         });
         true
@@ -177,15 +177,15 @@ impl PartitionGuard<'_> {
 
     /// Gives up a record that is unreadable for good. Returns whether that has left a key damaged: the value may still be in memory.
     pub fn mark_damaged(&mut self, key: &[u8], address: Address) -> bool {
-        let Some((database, half)) = self.owner_of(key, address) else {
+        let Some((database, subpartition)) = self.owner_of(key, address) else {
             return self
-                .halves
+                .subpartitions
                 .all_mut()
-                .any(|half| half.mark_shelf_damaged(key, address));
+                .any(|subpartition| subpartition.mark_page_damaged(key, address));
         };
-        let is_lost = half.promote(database, key, Wait::No).is_err();
+        let is_lost = subpartition.promote(database, key, Wait::No).is_err();
         if is_lost {
-            half.convert(database, key, |entry| entry.edit_stub(Stub::damage));
+            subpartition.convert(database, key, |entry| entry.edit_stub(Stub::damage));
         }
         is_lost
     }

@@ -117,7 +117,7 @@ pub fn load_all(partition: &mut Partition) {
 /// Returns a partition with the stubs of another, as a checkpoint brings them.
 pub fn recovered(partition: &Partition) -> Partition {
     let mut copy = Partition::new(partition.id(), partition.seed());
-    copy.set_replicated(partition.is_replicated());
+    copy.set_eventually_consistent(partition.is_eventually_consistent());
     copy.cold.shared = partition.cold.shared.clone();
     for (database, entry) in entries(partition).filter(|(_, entry)| entry.is_stub()) {
         let (mut bytes, clock) = (Vec::new(), AccessClock::new(0, None));

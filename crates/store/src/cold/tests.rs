@@ -1,11 +1,16 @@
 //! Particular cases of cold values. Random histories are in `merge_tests/cold.rs`.
 
-use coterie_protocol::{Actor, PartitionId, Partitions, Stamp, Version};
+use std::sync::Arc;
+
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Partitions, Stamp, Version};
 
 use super::testing::{Disk, load_all, recovered};
 use super::*;
 use crate::effect::{Effect, StringEncoding};
-use crate::{AccessClock, Attribute, Entry, Kind, Merged, Score, StreamId, element_effect};
+use crate::value::cold::{ColdError, Wait};
+use crate::{
+    AccessClock, Attribute, Entry, Kind, Merged, Partition, Score, Store, StreamId, element_effect,
+};
 
 const DATABASE: DatabaseId = DatabaseId(0);
 const ID: PartitionId = PartitionId(0);
@@ -186,14 +191,14 @@ fn a_change_of_a_lost_value_leaves_it_damaged_until_it_is_overwritten() {
 #[test]
 fn another_replica_repairs_a_damaged_counter() {
     let mut partition = Partition::new(ID, 7);
-    partition.set_replicated(true);
+    partition.set_eventually_consistent(true);
     let (disk, stamp) = (Disk::of(&partition), |ms| {
-        Stamp::new(Version::new(ms, 0), Actor(1))
+        Stamp::new(Version::new(ms, 0), Incarnation(1))
     });
     partition.merge(DATABASE, &put(b"40"), stamp(1), &clock());
     disk.spill(&mut partition);
     disk.lose_all();
-    let count = partition.next_count(DATABASE, KEY, Actor(1), 2);
+    let count = partition.next_count(DATABASE, KEY, Incarnation(1), 2);
     partition.merge(DATABASE, &count, stamp(2), &clock());
     let (mut partition, mut state) = (recovered(&partition), Vec::new());
     assert_eq!(
@@ -217,7 +222,7 @@ fn a_lost_hash_that_begins_to_merge_is_repaired_and_deletes_nothing() {
                 disk.lose_all();
             }
             let keyspace = is_switch.then(|| partition.take_keyspace(DATABASE).unwrap());
-            partition.set_replicated(true);
+            partition.set_eventually_consistent(true);
             if let Some(keyspace) = keyspace {
                 partition.take_in(DATABASE, keyspace, Some(Version::new(9, 0)));
             }
@@ -291,7 +296,7 @@ fn the_encoding_of_collections_is_stable() {
 }
 
 #[test]
-fn a_damaged_shelf_that_is_in_memory_is_saved_in_every_database() {
+fn a_damaged_page_that_is_in_memory_is_saved_in_every_database() {
     let store = Store::new(Partitions::default(), 2, 7);
     let disk = Arc::<Disk>::default();
     store.set_cold_source(disk.clone());
@@ -303,9 +308,9 @@ fn a_damaged_shelf_that_is_in_memory_is_saved_in_every_database() {
             element_effect(Kind::Stream, KEY, (&id[..], &[0u8; 8][..], None)),
         );
     }
-    let copy = entry(&guard).shelf_copies(0).next().unwrap();
+    let copy = entry(&guard).page_copies(0).next().unwrap();
     let address = disk.append(KEY, &copy.encode());
-    assert!(guard.install_shelf(DATABASE, KEY, &copy, address));
+    assert!(guard.install_page(DATABASE, KEY, &copy, address));
     guard.swap(DATABASE, DatabaseId(1));
     apply(
         &mut guard,
@@ -316,8 +321,8 @@ fn a_damaged_shelf_that_is_in_memory_is_saved_in_every_database() {
         },
     );
     for database in [DATABASE, DatabaseId(1)] {
-        for shelf in guard.find_shelved(database, KEY).unwrap().cold_shelves() {
-            shelf.load(Wait::Block).unwrap();
+        for page in guard.find_paged(database, KEY).unwrap().cold_pages() {
+            page.load(Wait::Block).unwrap();
         }
     }
     assert!(!guard.mark_damaged(KEY, address));

@@ -26,7 +26,7 @@
 //! | 18 | `AttributeDelete` | key, name |
 //! | 19 | `StreamTrim` | id (16 bytes), key |
 //! | 20 | `Assertion` | kind byte, key |
-//! | 21 | `Operation` | flags byte (1 executed again, 2 several keys), origin's actor, number, settled, key, reply |
+//! | 21 | `Operation` | flags byte (1 executed again, 2 several keys), origin's incarnation, number, settled, key, reply |
 //! | 22 | `Sketch` | base, key, value |
 //! | 23 | `FieldUntil` | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
@@ -44,9 +44,9 @@
 //! | 37 | `FieldExpireAt` | expiry, key, field |
 //! | 38 | `FieldExpireAt` never | key, field |
 //!
-//! A stamp is the version in 8 little-endian bytes and the actor as a varint.
+//! A stamp is the version in 8 little-endian bytes and the incarnation as a varint.
 
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 use coterie_types::codec::Writer;
 
 use super::{Effect, MovedFrom};
@@ -300,9 +300,9 @@ pub fn encode_stamp(stamp: Stamp, out: &mut Vec<u8>) {
     put_stamp(out, stamp);
 }
 
-/// The actor of logged expiries. To earlier versions they are ordinary deletions. No other stamp may have it: those of nodes
-/// are lower, and the highest actors occur in the states of merged keys.
-pub const EXPIRY: Actor = Actor(coterie_protocol::internal::request_id::CLIENT_ORIGIN);
+/// The incarnation of logged expiries. To earlier versions they are ordinary deletions. No other stamp may have it: those of nodes
+/// are lower, and the highest incarnations occur in the states of merged keys.
+pub const EXPIRY: Incarnation = Incarnation(coterie_protocol::internal::request_id::CLIENT_ORIGIN);
 
 /// Begins a payload whose effects delete keys and hash fields that had expired at a version.
 pub fn encode_expiry(version: Version, out: &mut Vec<u8>) {
@@ -314,14 +314,14 @@ fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
 }
 
-/// Appends an actor. Payloads of replicated records begin with the actor that made them.
-pub fn encode_actor(actor: Actor, out: &mut Vec<u8>) {
-    out.put_number(actor.0.into());
+/// Appends an incarnation. Payloads of replicated records begin with the incarnation that made them.
+pub fn encode_incarnation(incarnation: Incarnation, out: &mut Vec<u8>) {
+    out.put_number(incarnation.0.into());
 }
 
 fn put_stamp(out: &mut Vec<u8>, stamp: Stamp) {
     out.extend_from_slice(&stamp.version.to_bits().to_le_bytes());
-    out.put_number(stamp.actor.0.into());
+    out.put_number(stamp.incarnation.0.into());
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -1,20 +1,23 @@
 //! Reads the effects of a payload. `codec.rs` describes their encoding.
 
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 use coterie_types::codec::Reader;
 
 use super::codec::{DATABASE, EXPIRY, MOVED_FROM, SKIP};
 use super::{
     Effect, Kind, MalformedEffect, MovedFrom, OperationId, OperationKind, StringEncoding, Timing,
 };
-use crate::Half;
+use crate::ConsistencyMode;
 use crate::value::blocks::BlockView;
 use crate::value::module::{hides_unknown_type, known_tag};
 
 /// Returns whether a payload begins as [`encode_expiry`](super::encode_expiry) begins it.
 pub fn is_expiry(payload: &[u8]) -> bool {
     let mut reader = Effects::new(DatabaseId::DEFAULT, payload);
-    reader.byte() == Some(15) && reader.stamp().is_some_and(|stamp| stamp.actor == EXPIRY)
+    reader.byte() == Some(15)
+        && reader
+            .stamp()
+            .is_some_and(|stamp| stamp.incarnation == EXPIRY)
 }
 
 /// Iterator over the effects of a payload, each with its database. The first database is that of the record.
@@ -27,7 +30,7 @@ pub struct Effects<'a> {
     /// Versions that markers have skipped since [`Effects::take_skipped`].
     skipped: u64,
     /// The half of a partition that the effects are for, if it is known.
-    half: Option<Half>,
+    mode: Option<ConsistencyMode>,
 }
 
 /// Iterator over the effects of a payload, each with its database and stamp. Both start as those of the record.
@@ -43,8 +46,8 @@ impl<'a> Stamped<'a> {
     }
 
     /// See [`Effects::of`].
-    pub fn of(self, half: Half) -> Self {
-        Stamped(self.0.of(half))
+    pub fn of(self, mode: ConsistencyMode) -> Self {
+        Stamped(self.0.of(mode))
     }
 }
 
@@ -55,7 +58,7 @@ impl<'a> Iterator for Stamped<'a> {
         let read = self.0.next()?;
         // The reader has already advanced to the stamp of the next effect.
         let version = Version::from_bits(self.0.stamp.version.to_bits().saturating_sub(1));
-        let stamp = Stamp::new(version, self.0.stamp.actor);
+        let stamp = Stamp::new(version, self.0.stamp.incarnation);
         Some(read.map(|(database, effect)| (database, effect, stamp)))
     }
 }
@@ -67,7 +70,7 @@ impl<'a> Effects<'a> {
         Effects {
             payload,
             at: payload.len() - Timing::split(payload).1.len(),
-            half: None,
+            mode: None,
             database,
             stamp: Stamp::ZERO,
             skipped: 0,
@@ -75,9 +78,9 @@ impl<'a> Effects<'a> {
     }
 
     /// Counts effects as malformed that this half of a partition can't take.
-    pub fn of(self, half: Half) -> Self {
+    pub fn of(self, mode: ConsistencyMode) -> Self {
         Effects {
-            half: Some(half),
+            mode: Some(mode),
             ..self
         }
     }
@@ -234,7 +237,7 @@ impl<'a> Effects<'a> {
                             many: flags & 2 != 0,
                         },
                         id: OperationId {
-                            origin: Actor(u16::try_from(self.varint()?).ok()?),
+                            origin: Incarnation(u16::try_from(self.varint()?).ok()?),
                             number: self.varint()?,
                         },
                         settled: self.varint()?,
@@ -258,7 +261,7 @@ impl<'a> Effects<'a> {
                         Effect::Copy { key, within, from }
                     } else if let Some(block) = effect.element_block() {
                         // Whoever applies foreign effects has named their half. Most others only look at keys.
-                        (self.half.is_none() || block.is_valid()).then_some(effect)?
+                        (self.mode.is_none() || block.is_valid()).then_some(effect)?
                     } else {
                         BlockView::checked(kind, block).map(|_| effect)?
                     }
@@ -345,8 +348,8 @@ impl<'a> Effects<'a> {
 
     fn stamp(&mut self) -> Option<Stamp> {
         let version = Version::from_bits(self.fixed()?);
-        let actor = Actor(u16::try_from(self.varint()?).ok()?);
-        Some(Stamp::new(version, actor))
+        let incarnation = Incarnation(u16::try_from(self.varint()?).ok()?);
+        Some(Stamp::new(version, incarnation))
     }
 
     fn database_id(&mut self) -> Option<DatabaseId> {
@@ -364,7 +367,7 @@ impl<'a> Iterator for Effects<'a> {
         let at = self.at;
         let effect = self
             .read()
-            .filter(|(_, effect)| self.half.is_none_or(|half| effect.suits(half)));
+            .filter(|(_, effect)| self.mode.is_none_or(|mode| effect.suits(mode)));
         let effect = effect.ok_or(MalformedEffect { at });
         if effect.is_err() {
             self.at = self.payload.len();
@@ -387,13 +390,13 @@ fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
-/// Splits off the actor at the beginning of a payload.
-pub fn split_actor(payload: &[u8]) -> Option<(Actor, &[u8])> {
+/// Splits off the incarnation at the beginning of a payload.
+pub fn split_incarnation(payload: &[u8]) -> Option<(Incarnation, &[u8])> {
     // The first byte is no tag here, whatever it looks like.
     let mut reader = Effects {
         at: 0,
         ..Effects::new(DatabaseId(0), payload)
     };
-    let actor = Actor(u16::try_from(reader.varint()?).ok()?);
-    Some((actor, &payload[reader.at..]))
+    let incarnation = Incarnation(u16::try_from(reader.varint()?).ok()?);
+    Some((incarnation, &payload[reader.at..]))
 }

@@ -12,14 +12,16 @@ pub(crate) mod element_block;
 mod tests;
 mod timing;
 
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 
-use crate::Half;
+use crate::ConsistencyMode;
 use crate::value::module::Tag;
 
 pub use crate::value::whole_value::{EncodedValue, ValueEncoder};
-pub use codec::{EXPIRY, encode_actor, encode_database, encode_expiry, encode_skip, encode_stamp};
-pub use decode::{Effects, Stamped, is_expiry, split_actor};
+pub use codec::{
+    EXPIRY, encode_database, encode_expiry, encode_incarnation, encode_skip, encode_stamp,
+};
+pub use decode::{Effects, Stamped, is_expiry, split_incarnation};
 pub use element_block::ElementBlock;
 pub use timing::Timing;
 
@@ -81,7 +83,7 @@ impl StringEncoding {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OperationId {
     /// The node that has to answer the client.
-    pub origin: Actor,
+    pub origin: Incarnation,
     /// Unique for the origin, and increasing.
     pub number: u64,
 }
@@ -299,7 +301,7 @@ pub enum Effect<'a> {
         /// The lowest id that stays.
         below: [u8; 16],
     },
-    /// Total that the effect's actor has added to a counter since a base. Only in replicated partitions.
+    /// Total that the effect's incarnation has added to a counter since a base. Only in replicated partitions.
     Count {
         /// The key.
         key: &'a [u8],
@@ -440,7 +442,7 @@ impl<'a> Effect<'a> {
     }
 
     /// Whether this half of a partition can take the change.
-    fn suits(&self, half: Half) -> bool {
+    fn suits(&self, mode: ConsistencyMode) -> bool {
         match self {
             Effect::PutPadded { .. }
             | Effect::FieldExpireAt { .. }
@@ -450,13 +452,13 @@ impl<'a> Effect<'a> {
             | Effect::Copy { .. }
             | Effect::Rename { .. }
             | Effect::RangeDelete { .. }
-            | Effect::Swap { .. } => half == Half::Ordered,
+            | Effect::Swap { .. } => mode == ConsistencyMode::Linearizable,
             Effect::Count { .. }
             | Effect::HashCount { .. }
             | Effect::Sketch { .. }
             | Effect::Assertion { .. }
             | Effect::Lapsed { .. }
-            | Effect::Anew { .. } => half == Half::Merging,
+            | Effect::Anew { .. } => mode == ConsistencyMode::Eventual,
             _ => true,
         }
     }

@@ -1,6 +1,6 @@
 //! Tests that effects survive encoding and decoding, and that no input makes the reader panic.
 
-use coterie_protocol::{Actor, Version};
+use coterie_protocol::{Incarnation, Version};
 use proptest::prelude::*;
 
 use super::*;
@@ -108,7 +108,7 @@ impl Owned {
                 Effect::Operation {
                     key,
                     id: OperationId {
-                        origin: Actor(*origin),
+                        origin: Incarnation(*origin),
                         number: *number,
                     },
                     settled: *settled,
@@ -128,8 +128,9 @@ impl Owned {
 }
 
 fn stamp() -> impl Strategy<Value = Stamp> {
-    (0..u64::MAX / 2, any::<u16>())
-        .prop_map(|(version, actor)| Stamp::new(Version::from_bits(version), Actor(actor)))
+    (0..u64::MAX / 2, any::<u16>()).prop_map(|(version, incarnation)| {
+        Stamp::new(Version::from_bits(version), Incarnation(incarnation))
+    })
 }
 
 /// A kind and an element of that kind.
@@ -221,11 +222,14 @@ proptest! {
 }
 
 #[test]
-fn no_actor_is_taken_for_the_time_of_a_change() {
-    for actor in (0..=u16::MAX).map(Actor) {
+fn no_incarnation_is_taken_for_the_time_of_a_change() {
+    for incarnation in (0..=u16::MAX).map(Incarnation) {
         let mut payload = Vec::new();
-        encode_actor(actor, &mut payload);
+        encode_incarnation(incarnation, &mut payload);
         payload.extend([7; 20]);
-        assert_eq!(split_actor(&payload), Some((actor, &[7; 20][..])));
+        assert_eq!(
+            split_incarnation(&payload),
+            Some((incarnation, &[7; 20][..]))
+        );
     }
 }

@@ -9,15 +9,15 @@ use crate::value::state::{KeyState, latest_of};
 
 impl Partition {
     /// Returns the version up to which all replicas are known to have every change.
-    pub fn stable_horizon(&self) -> Version {
-        self.replica
+    pub fn gc_watermark(&self) -> Version {
+        self.merge_state
             .as_ref()
-            .map_or(Version::ZERO, |replica| replica.horizon())
+            .map_or(Version::ZERO, |merge_state| merge_state.horizon())
     }
 
     /// Returns whether this replica is known to get every deletion after a version, even if it has moved here.
     pub fn sees_deletions_after(&self, version: Version) -> bool {
-        let first = self.replica.as_ref().and_then(|it| it.first_horizon);
+        let first = self.merge_state.as_ref().and_then(|it| it.first_horizon);
         first.is_some_and(|first| first <= version)
     }
 
@@ -25,13 +25,17 @@ impl Partition {
     /// the horizon is discarded if it concerns an unknown key or element. This replica stamps nothing at or before the
     /// horizon any more. No other replica may do so either, so a horizon must not exceed the earliest of the replicas'
     /// clocks.
-    pub fn set_stable_horizon(&mut self, horizon: Version) {
+    pub fn set_gc_watermark(&mut self, horizon: Version) {
         self.clock.observe(horizon);
-        if let Some(replica) = self.replica.as_mut().filter(|_| horizon > Version::ZERO) {
-            replica.first_horizon.get_or_insert(horizon);
+        if let Some(merge_state) = self
+            .merge_state
+            .as_mut()
+            .filter(|_| horizon > Version::ZERO)
+        {
+            merge_state.first_horizon.get_or_insert(horizon);
         }
-        if let Some(replica) = &mut self.replica
-            && replica.raise_horizon(horizon)
+        if let Some(merge_state) = &mut self.merge_state
+            && merge_state.raise_watermark(horizon)
         {
             self.collect();
         }
@@ -40,27 +44,27 @@ impl Partition {
     /// Holds or releases tombstones. A checkpoint holds them while it walks the partition; the horizon waits until they
     /// are released.
     pub fn hold_tombstones(&mut self, held: bool) {
-        if let Some(replica) = &mut self.replica
-            && replica.hold(held)
+        if let Some(merge_state) = &mut self.merge_state
+            && merge_state.hold(held)
         {
             self.collect();
         }
     }
 
     fn collect(&mut self) {
-        let Some(replica) = &self.replica else {
+        let Some(merge_state) = &self.merge_state else {
             return;
         };
         // Removes everything that expired before the horizon first. All replicas then forget the same keys, whether or
         // not a lookup had already removed them.
-        let expired_by = replica.horizon().millis();
+        let expired_by = merge_state.horizon().millis();
         for database in self.databases() {
             self.take_out_expired(database, expired_by);
         }
-        let Some(replica) = &self.replica else {
+        let Some(merge_state) = &self.merge_state else {
             return;
         };
-        for database in replica.databases() {
+        for database in merge_state.databases() {
             let context = self.context(database);
             let is_over = |entry: &Entry| {
                 let fields_are = entry
@@ -72,7 +76,7 @@ impl Partition {
                     at.is_none_or(|at| at < context.horizon.millis())
                 }
             };
-            let beside = self.replica.as_ref().and_then(|r| r.get(database));
+            let beside = self.merge_state.as_ref().and_then(|r| r.get(database));
             let Some(beside) = beside else { continue };
             let over = beside.remembered.iter().filter(|entry| is_over(entry));
             let over: Vec<Vec<u8>> = over.map(|entry| entry.key().to_vec()).collect();
@@ -80,10 +84,10 @@ impl Partition {
             for key in over {
                 let hash = self.hash(&key);
                 if let Some((entry, is_live)) = self.take(database, &key, hash)
-                    && let Some(replica) = &mut self.replica
+                    && let Some(merge_state) = &mut self.merge_state
                 {
-                    let before = replica.sums(database, Some(&entry), is_live);
-                    replica.change_tree(database, &key, before, Sums::default());
+                    let before = merge_state.sums(database, Some(&entry), is_live);
+                    merge_state.change_tree(database, &key, before, Sums::default());
                     discard(&mut self.garbage, entry);
                 }
             }
@@ -96,8 +100,8 @@ impl Partition {
                     remain = state.collect(context);
                     self.put_back(database, &key, hash, state, before);
                 }
-                if !remain && let Some(replica) = &mut self.replica {
-                    replica.get_mut(database).thinned.remove(&key);
+                if !remain && let Some(merge_state) = &mut self.merge_state {
+                    merge_state.get_mut(database).thinned.remove(&key);
                 }
             }
         }
@@ -112,23 +116,23 @@ impl Partition {
         let hash = self.hash(key);
         if is_settled
             && let Some((entry, is_live)) = self.take(database, key, hash)
-            && let Some(replica) = &mut self.replica
+            && let Some(merge_state) = &mut self.merge_state
         {
-            let before = replica.sums(database, Some(&entry), is_live);
-            replica.change_tree(database, key, before, Sums::default());
-            replica.get_mut(database).thinned.remove(key);
+            let before = merge_state.sums(database, Some(&entry), is_live);
+            merge_state.change_tree(database, key, before, Sums::default());
+            merge_state.get_mut(database).thinned.remove(key);
             discard(&mut self.garbage, entry);
         }
     }
 
     /// Number of deleted or expired keys that are still remembered, plus live keys that may have deleted elements.
     pub fn tombstones(&self) -> usize {
-        let Some(replica) = &self.replica else {
+        let Some(merge_state) = &self.merge_state else {
             return 0;
         };
-        let besides = replica
+        let besides = merge_state
             .databases()
-            .filter_map(|database| replica.get(database));
+            .filter_map(|database| merge_state.get(database));
         besides
             .map(|beside| beside.remembered.len() + beside.thinned.len())
             .sum()

@@ -20,7 +20,7 @@ impl Partition {
         if let Some(entry) = live {
             return Some((entry, true));
         }
-        let beside = self.replica.as_ref()?.get(database)?;
+        let beside = self.merge_state.as_ref()?.get(database)?;
         Some((beside.remembered.find(key, hash)?, false))
     }
 
@@ -52,33 +52,33 @@ impl Partition {
     /// Returns the digest of a key's whole state, which may be a deletion; 0 if the key is unknown.
     pub fn digest(&self, database: DatabaseId, key: &[u8]) -> u64 {
         let known = self.known(database, key);
-        let Some(replica) = &self.replica else {
+        let Some(merge_state) = &self.merge_state else {
             return 0;
         };
         let entry = known.map(|(entry, _)| entry);
         let is_live = known.is_some_and(|(_, is_live)| is_live);
-        replica
+        merge_state
             .sums(database, entry, is_live)
             .digest(name_of(database, key))
     }
 
     /// Returns for each bucket the XOR of the digests of its live keys. Expired keys count until they are forgotten.
     pub fn tree(&self) -> &[u64; BUCKETS] {
-        self.replica
+        self.merge_state
             .as_ref()
-            .map_or(&EMPTY_TREE, |replica| replica.tree())
+            .map_or(&EMPTY_TREE, |merge_state| merge_state.tree())
     }
 
     /// Visits all known keys of a bucket, including deleted ones, with database, key and digest.
     pub fn keys_of_bucket(&self, bucket: usize, mut visit: impl FnMut(DatabaseId, &[u8], u64)) {
-        let Some(replica) = &self.replica else {
+        let Some(merge_state) = &self.merge_state else {
             return;
         };
         let mut visit_all = |database: DatabaseId, keyspace: &Keyspace, is_live: bool| {
             for entry in keyspace.iter() {
                 let name = name_of(database, entry.key());
                 if bucket_of(name) == bucket {
-                    let sums = replica.sums(database, Some(entry), is_live);
+                    let sums = merge_state.sums(database, Some(entry), is_live);
                     visit(database, entry.key(), sums.digest(name));
                 }
             }
@@ -88,8 +88,8 @@ impl Partition {
                 visit_all(database, keyspace, true);
             }
         }
-        for database in replica.databases() {
-            if let Some(beside) = replica.get(database) {
+        for database in merge_state.databases() {
+            if let Some(beside) = merge_state.get(database) {
                 visit_all(database, &beside.remembered, false);
             }
         }
@@ -97,11 +97,11 @@ impl Partition {
 
     /// Stamps of the latest `Clear` of each database that had one.
     pub fn floors(&self) -> impl Iterator<Item = (DatabaseId, Stamp)> {
-        let replica = self.replica.as_ref();
-        replica.into_iter().flat_map(|replica| {
-            replica
+        let merge_state = self.merge_state.as_ref();
+        merge_state.into_iter().flat_map(|merge_state| {
+            merge_state
                 .databases()
-                .map(|database| (database, replica.context(database).floor))
+                .map(|database| (database, merge_state.context(database).floor))
                 .filter(|(_, floor)| *floor > Stamp::ZERO)
         })
     }
@@ -115,7 +115,7 @@ impl Partition {
         (count, bytes): (usize, usize),
         mut visit: impl FnMut(&Entry, bool),
     ) -> Option<u64> {
-        let beside = self.replica.as_ref().and_then(|r| r.get(database));
+        let beside = self.merge_state.as_ref().and_then(|r| r.get(database));
         let tables = [
             (self.keyspace(database), true),
             (beside.map(|beside| &beside.remembered), false),

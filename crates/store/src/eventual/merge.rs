@@ -1,12 +1,12 @@
 //! Merges changes into a replicated partition.
 
-use coterie_protocol::{Actor, DatabaseId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 
 use crate::Merged;
 use crate::access::AccessClock;
 use crate::effect::{Effect, Kind, StringEncoding};
 use crate::keyspace::Keyspace;
-use crate::partition::merge_state::Replica;
+use crate::partition::merge_state::MergeState;
 use crate::partition::{Garbage, KeyBefore, Partition};
 use crate::value::collection::undo::ElementsBefore;
 use crate::value::digest::{Sums, name_of};
@@ -15,32 +15,32 @@ use crate::value::state::{KeyState, began_anew, latest_of, next_field_part, next
 
 impl Partition {
     /// Whether the partition is replicated.
-    pub fn is_replicated(&self) -> bool {
-        self.replica.is_some()
+    pub fn is_eventually_consistent(&self) -> bool {
+        self.merge_state.is_some()
     }
 
     /// Turns replication on or off, which walks all keys once. When it is turned on, existing data is attributed to
-    /// `Actor(0)`. When it is turned off, tombstones are dropped.
-    pub fn set_replicated(&mut self, replicated: bool) {
-        if replicated == self.is_replicated() {
+    /// `Incarnation(0)`. When it is turned off, tombstones are dropped.
+    pub fn set_eventually_consistent(&mut self, replicated: bool) {
+        if replicated == self.is_eventually_consistent() {
             return;
         }
-        let mut replica = Box::new(Replica::new(self.seed));
+        let mut merge_state = Box::new(MergeState::new(self.seed));
         for database in self.databases() {
             let Some(old) = self.take_keyspace(database) else {
                 continue;
             };
-            let context = replica.context(database);
+            let context = merge_state.context(database);
             self.make_keyspace(database);
             for mut entry in old.into_entries() {
-                if entry.has_cold_shelves() || entry.is_stub() && entry.kind() != Kind::String {
+                if entry.has_cold_pages() || entry.is_stub() && entry.kind() != Kind::String {
                     self.require_to_merge(&mut entry);
                 }
                 let key = entry.key().to_vec();
                 let hash = self.hash(&key);
                 let entry = if replicated {
-                    let state = KeyState::adopt(entry, Actor::default(), self.seed);
-                    replica.change_tree(database, &key, Sums::default(), state.sums(context));
+                    let state = KeyState::adopt(entry, Incarnation::default(), self.seed);
+                    merge_state.change_tree(database, &key, Sums::default(), state.sums(context));
                     state.into_entry(&key, context).map(|(entry, _)| entry)
                 } else {
                     KeyState::of(entry, true).into_plain(&key, self.context(database))
@@ -50,18 +50,18 @@ impl Partition {
                 }
             }
         }
-        if let Some(old) = self.replica.take() {
+        if let Some(old) = self.merge_state.take() {
             self.allocated_bytes -= old.allocated_bytes();
         }
         if replicated {
-            self.allocated_bytes += replica.allocated_bytes();
-            self.replica = Some(replica);
+            self.allocated_bytes += merge_state.allocated_bytes();
+            self.merge_state = Some(merge_state);
         }
         // A checkpoint must not contain both forms, so one in progress has to start over.
         self.swaps += 1;
     }
 
-    /// Adds a database whose changes had one order until now. All of it counts as written by `Actor(0)`: at this version, or
+    /// Adds a database whose changes had one order until now. All of it counts as written by `Incarnation(0)`: at this version, or
     /// when it was, if there is none.
     pub(crate) fn take_in(
         &mut self,
@@ -79,13 +79,13 @@ impl Partition {
             let (key, access) = (entry.key().to_vec(), entry.access());
             let context = self.context(database);
             let is_known = self.known(database, &key).is_some();
-            if entry.has_cold_shelves()
+            if entry.has_cold_pages()
                 || entry.is_stub() && (is_known || entry.kind() != Kind::String)
             {
                 self.require_to_merge(&mut entry);
             }
             let stub = entry.stub();
-            let state = KeyState::adopt(entry, Actor::default(), self.seed);
+            let state = KeyState::adopt(entry, Incarnation::default(), self.seed);
             if !is_known {
                 let hash = self.hash(&key);
                 self.put_back(database, &key, hash, state, Sums::default());
@@ -123,7 +123,7 @@ impl Partition {
             }
         });
         let plain = plain.collect();
-        let floor = Stamp::new(version, Actor::default());
+        let floor = Stamp::new(version, Incarnation::default());
         self.merge_clear(database, floor, Version::ZERO);
         self.clock.observe(version);
         self.swaps += 1;
@@ -132,14 +132,14 @@ impl Partition {
 
     /// Returns a digest of what clients will see of a database at a time, which is the same on replicas that know the same.
     pub fn digest_of(&self, database: DatabaseId, time_ms: u64) -> u64 {
-        let Some(replica) = &self.replica else {
+        let Some(merge_state) = &self.merge_state else {
             return 0;
         };
         let entries = self.keyspace(database).into_iter();
         let entries = entries.flat_map(|keyspace| keyspace.iter());
         let entries = entries.filter(|entry| !entry.is_expired(time_ms));
         entries.fold(0, |digest, entry| {
-            let sums = replica.sums(database, Some(entry), true);
+            let sums = merge_state.sums(database, Some(entry), true);
             digest ^ sums.live_digest(name_of(database, entry.key()))
         })
     }
@@ -149,10 +149,10 @@ impl Partition {
         let keyspace = self.take_keyspace(database);
         self.garbage.extend(keyspace.map(Garbage::Keyspace));
         let floor = self.context(database).floor;
-        if let Some(replica) = &mut self.replica {
-            let before = replica.allocated_bytes();
-            drop(replica.clear(database, floor));
-            self.allocated_bytes = self.allocated_bytes + replica.allocated_bytes() - before;
+        if let Some(merge_state) = &mut self.merge_state {
+            let before = merge_state.allocated_bytes();
+            drop(merge_state.clear(database, floor));
+            self.allocated_bytes = self.allocated_bytes + merge_state.allocated_bytes() - before;
         }
     }
 
@@ -160,10 +160,10 @@ impl Partition {
     pub(crate) fn begin_unknown(&mut self, database: DatabaseId) {
         let keyspace = self.take_keyspace(database);
         self.garbage.extend(keyspace.map(Garbage::Keyspace));
-        if let Some(replica) = &mut self.replica {
-            let before = replica.allocated_bytes();
-            replica.begin_unknown(database);
-            self.allocated_bytes = self.allocated_bytes + replica.allocated_bytes() - before;
+        if let Some(merge_state) = &mut self.merge_state {
+            let before = merge_state.allocated_bytes();
+            merge_state.begin_unknown(database);
+            self.allocated_bytes = self.allocated_bytes + merge_state.allocated_bytes() - before;
         }
     }
 
@@ -175,7 +175,7 @@ impl Partition {
         stamp: Stamp,
         access: &AccessClock,
     ) -> Merged {
-        debug_assert!(self.is_replicated());
+        debug_assert!(self.is_eventually_consistent());
         if let Some((key, field)) = effect.item()
             && self.marks_items(database, key)
         {
@@ -243,7 +243,7 @@ impl Partition {
         if let Effect::ModulePut { .. } = effect {
             self.note_module(database, key);
         }
-        coterie_base::test_hooks::plant!(
+        coterie_base::test_hooks::inject_bug!(
             MergesWithoutMarks,
             self.change(database, |it, _| it.subscribers.forget(key))
         );
@@ -271,8 +271,8 @@ impl Partition {
         if entry.stamp() > stamp {
             return Some(Merged::Superseded);
         }
-        let replica = self.replica.as_ref()?;
-        let before = replica.sums(database, Some(entry), true);
+        let merge_state = self.merge_state.as_ref()?;
+        let before = merge_state.sums(database, Some(entry), true);
         let after = self.change(database, |keyspace, _| {
             keyspace.update(key, hash, |entry| {
                 let was_over = entry.is_expired(stamp.version.millis());
@@ -283,10 +283,10 @@ impl Partition {
             keyspace.find(key, hash).map(Entry::stamp)
         })?;
         debug_assert_eq!(after, Some(stamp));
-        let replica = self.replica.as_mut()?;
+        let merge_state = self.merge_state.as_mut()?;
         let entry = self.databases.get(database.index())?.as_deref()?;
-        let after = replica.sums(database, entry.find(key, hash), true);
-        replica.change_tree(database, key, before, after);
+        let after = merge_state.sums(database, entry.find(key, hash), true);
+        merge_state.change_tree(database, key, before, after);
         Some(Merged::New)
     }
 
@@ -310,13 +310,13 @@ impl Partition {
         change: impl FnOnce(&mut Keyspace) -> R,
     ) -> R {
         let seed = self.seed;
-        let replica = self
-            .replica
-            .get_or_insert_with(|| Box::new(Replica::new(seed)));
-        let before = replica
+        let merge_state = self
+            .merge_state
+            .get_or_insert_with(|| Box::new(MergeState::new(seed)));
+        let before = merge_state
             .get(database)
             .map_or(0, |b| b.remembered.allocated_bytes());
-        let remembered = &mut replica.get_mut(database).remembered;
+        let remembered = &mut merge_state.get_mut(database).remembered;
         let result = change(remembered);
         self.allocated_bytes = self.allocated_bytes + remembered.allocated_bytes() - before;
         result
@@ -342,14 +342,14 @@ impl Partition {
             }
             None => {}
         }
-        if let Some(replica) = &mut self.replica {
+        if let Some(merge_state) = &mut self.merge_state {
             if is_thinned {
-                let thinned = &mut replica.get_mut(database).thinned;
+                let thinned = &mut merge_state.get_mut(database).thinned;
                 if !thinned.contains(key) {
                     thinned.insert(key.into());
                 }
             }
-            replica.change_tree(database, key, before, after);
+            merge_state.change_tree(database, key, before, after);
         }
     }
 
@@ -357,12 +357,12 @@ impl Partition {
     pub(crate) fn undo_merge(&mut self, database: DatabaseId, key: &[u8], before: KeyBefore) {
         let hash = self.hash(key);
         let changed = self.take(database, key, hash);
-        let Some(replica) = &mut self.replica else {
+        let Some(merge_state) = &mut self.merge_state else {
             return;
         };
         let (entry, is_live) = changed.map_or((None, false), |(entry, live)| (Some(entry), live));
         let now = match &entry {
-            Some(entry) => replica.sums(database, Some(entry), is_live),
+            Some(entry) => merge_state.sums(database, Some(entry), is_live),
             None => Sums::default(),
         };
         let (old, was_live) = match (&before.live, &before.remembered) {
@@ -370,10 +370,10 @@ impl Partition {
             (None, entry) => (entry.as_ref(), false),
         };
         let then = match old {
-            Some(entry) => replica.sums(database, Some(entry), was_live),
+            Some(entry) => merge_state.sums(database, Some(entry), was_live),
             None => Sums::default(),
         };
-        replica.change_tree(database, key, now, then);
+        merge_state.change_tree(database, key, now, then);
         if let Some(entry) = before.live {
             self.change(database, |keyspace, _| keyspace.insert(hash, entry));
         }
@@ -402,10 +402,10 @@ impl Partition {
 
     fn merge_clear(&mut self, database: DatabaseId, stamp: Stamp, latest: Version) -> Merged {
         self.tell_all(database);
-        let Some(replica) = &mut self.replica else {
+        let Some(merge_state) = &mut self.merge_state else {
             return Merged::Known;
         };
-        let floor = replica.context(database).floor;
+        let floor = merge_state.context(database).floor;
         if stamp == floor {
             return Merged::Known;
         }
@@ -413,9 +413,9 @@ impl Partition {
             return Merged::Superseded;
         }
         let mut all = Vec::new();
-        let total = replica.allocated_bytes();
-        let remembered = replica.clear(database, stamp);
-        self.allocated_bytes = self.allocated_bytes + replica.allocated_bytes() - total;
+        let total = merge_state.allocated_bytes();
+        let remembered = merge_state.clear(database, stamp);
+        self.allocated_bytes = self.allocated_bytes + merge_state.allocated_bytes() - total;
         let live = self.take_keyspace(database);
         if latest < stamp.version {
             // No change is newer than the `Clear`.
@@ -452,7 +452,10 @@ impl Partition {
     /// applies if only the expiry is left.
     pub fn lapsed(&self, database: DatabaseId, key: &[u8], now_ms: u64) -> Option<Version> {
         let (entry, is_live) = self.known(database, key)?;
-        let items = self.replica.as_ref()?.sums(database, Some(entry), false);
+        let items = self
+            .merge_state
+            .as_ref()?
+            .sums(database, Some(entry), false);
         let expiry = entry.metadata().and_then(|metadata| metadata.expiry);
         let is_over = expiry.is_some_and(|(_, at)| at.is_some_and(|at| at < now_ms));
         let is_lapsed = !is_live && (items.live != 0 || is_over);
@@ -462,7 +465,7 @@ impl Partition {
     /// Returns the stable horizon if a key is absent and nothing from before the horizon is known of it. A write that
     /// depends on earlier contents has to emit an [`Effect::Anew`] with this version first.
     pub fn begins_anew(&self, database: DatabaseId, key: &[u8]) -> Option<Version> {
-        let horizon = self.stable_horizon();
+        let horizon = self.gc_watermark();
         let is_new = match self.known(database, key) {
             Some((entry, is_live)) => !is_live && began_anew(entry),
             None => true,
@@ -470,16 +473,16 @@ impl Partition {
         (is_new && horizon > Version::ZERO).then_some(horizon)
     }
 
-    /// Returns the effect with which an actor adds `delta` to a counter.
+    /// Returns the effect with which an incarnation adds `delta` to a counter.
     pub fn next_count<'k>(
         &self,
         database: DatabaseId,
         key: &'k [u8],
-        actor: Actor,
+        incarnation: Incarnation,
         delta: i64,
     ) -> Effect<'k> {
         let known = self.known(database, key);
-        let (base, total) = next_part(known, actor, delta, self.context(database));
+        let (base, total) = next_part(known, incarnation, delta, self.context(database));
         Effect::Count {
             key,
             base,
@@ -488,17 +491,18 @@ impl Partition {
         }
     }
 
-    /// Returns the effect with which an actor adds `delta` to a counter in a hash field.
+    /// Returns the effect with which an incarnation adds `delta` to a counter in a hash field.
     pub fn next_field_count<'k>(
         &self,
         database: DatabaseId,
         key: &'k [u8],
         field: &'k [u8],
-        actor: Actor,
+        incarnation: Incarnation,
         delta: i64,
     ) -> Effect<'k> {
         let known = self.known(database, key);
-        let (base, total) = next_field_part(known, field, actor, delta, self.context(database));
+        let (base, total) =
+            next_field_part(known, field, incarnation, delta, self.context(database));
         Effect::HashCount {
             key,
             field,
@@ -523,9 +527,9 @@ impl Partition {
             let keyspace = self.take_keyspace(database);
             self.garbage.extend(keyspace.map(Garbage::Keyspace));
         }
-        if let Some(old) = self.replica.take() {
+        if let Some(old) = self.merge_state.take() {
             self.allocated_bytes -= old.allocated_bytes();
-            self.replica = Some(Box::new(Replica::new(self.seed)));
+            self.merge_state = Some(Box::new(MergeState::new(self.seed)));
         }
         self.swaps += 1;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{DatabaseId, Version};
 
 use crate::effect::{Effect, Effects, Timing, encode_database};
@@ -77,7 +77,7 @@ impl DivergedKeys {
         replica_ms: u64,
         budget: &mut usize,
     ) -> Option<()> {
-        coterie_base::test_hooks::plant!(IgnoresEarlyExpiry, return Some(()));
+        coterie_base::test_hooks::inject_bug!(IgnoresEarlyExpiry, return Some(()));
         if Timing::of(payload.1).time_or(version) >= replica_ms {
             return Some(());
         }
@@ -162,7 +162,7 @@ impl Progress {
         time_ms: u64,
     ) -> Option<()> {
         (self.position, self.time_ms) = (to, self.time_ms.max(time_ms));
-        coterie_base::test_hooks::plant!(ResumesWithoutDivergedKeys, return Some(()));
+        coterie_base::test_hooks::inject_bug!(ResumesWithoutDivergedKeys, return Some(()));
         // The leader has kept these keys within the budget.
         self.keys.add(deletions, |_| true, &mut { usize::MAX })
     }

@@ -2,8 +2,8 @@
 //!
 //! A slot knows only the last of its keys, and a change whose keys are unknown counts for all. So an offset may be too late, but never too early.
 
+use coterie_consensus::Position;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Position;
 use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -57,7 +57,7 @@ impl LastWrites {
             self.floor = before.end;
         }
         self.position = Position::new(before.term, end);
-        coterie_base::test_hooks::plant!(ReadsUncommitted, return);
+        coterie_base::test_hooks::inject_bug!(ReadsUncommitted, return);
         for effect in Effects::new(DatabaseId::DEFAULT, effects) {
             let Some(key) = effect.ok().and_then(|(_, effect)| effect.key()) else {
                 self.floor = end;
@@ -88,7 +88,7 @@ impl LastWrites {
 
 #[cfg(test)]
 mod tests {
-    use coterie_order::Term;
+    use coterie_consensus::Term;
 
     use super::*;
     use crate::effect::Effect;

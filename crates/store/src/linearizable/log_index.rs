@@ -2,11 +2,11 @@
 //!
 //! A position names an offset in the log of its term's leader, so another node needs this index to find the changes after it.
 
+use coterie_consensus::{Position, State, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Position, State, Term};
 use coterie_protocol::{Epoch, Version};
 
-use crate::{Half, PartitionGuard};
+use crate::{ConsistencyMode, PartitionGuard};
 
 /// Number of latest anchors that are all kept. A failover starts from one of these.
 const RECENT: usize = 32;
@@ -70,7 +70,10 @@ impl LogIndex {
     /// Notes a new state of the replica. After a full resynchronization, earlier anchors may lead to abandoned changes.
     #[cold]
     pub(crate) fn state_changed(&mut self, state: State) {
-        if std::mem::replace(&mut self.is_interrupted, matches!(state, State::Filling(_))) {
+        if std::mem::replace(
+            &mut self.is_interrupted,
+            matches!(state, State::SnapshotTransfer(_)),
+        ) {
             self.retire();
             self.anchors.clear();
         }
@@ -199,18 +202,18 @@ fn position_of(version: Version) -> Position {
 impl PartitionGuard<'_> {
     /// Notes the latest version of the eventually consistent databases when the log ends at an offset.
     pub fn index_merged(&mut self, offset: LogOffset) {
-        let merging = self
-            .halves
+        let eventual = self
+            .subpartitions
             .has_second()
-            .then(|| self.halves.get(Half::Merging));
+            .then(|| self.subpartitions.get(ConsistencyMode::Eventual));
         // A replica that is moving here has yet to learn which deletions it will never see.
-        if merging.is_some_and(|it| {
-            it.joined() > Epoch::default() && it.stable_horizon() == Version::ZERO
-        }) || !self.is_whole()
+        if eventual
+            .is_some_and(|it| it.joined() > Epoch::default() && it.gc_watermark() == Version::ZERO)
+            || !self.is_whole()
         {
             return;
         }
-        let version = merging.map_or(Version::ZERO, |it| it.version());
+        let version = eventual.map_or(Version::ZERO, |it| it.version());
         if let Some(index) = self.log_index() {
             index.merged.get_or_insert_default().add(Anchor {
                 position: position_of(version),
@@ -271,8 +274,8 @@ mod tests {
         for term in 1..4 {
             index.add(of(term, 8));
             index.add(of(term, 16));
-            index.state_changed(State::Filling(Term::ZERO));
-            index.state_changed(State::InStep);
+            index.state_changed(State::SnapshotTransfer(Term::ZERO));
+            index.state_changed(State::InSync);
         }
         index.encode(&mut encoded);
         let mut index = LogIndex::decode(&encoded).unwrap();
@@ -288,12 +291,12 @@ mod tests {
     fn history_outlasts_a_rewind_but_not_a_full_resynchronization() {
         let mut index = LogIndex::default();
         (1..4).for_each(|number| index.add(anchor(10 * number, number, false)));
-        index.state_changed(State::Filling(Term::ZERO));
+        index.state_changed(State::SnapshotTransfer(Term::ZERO));
         index.add(anchor(15, 4, true));
-        index.state_changed(State::InStep);
+        index.state_changed(State::InSync);
         assert_eq!(index.anchors, [anchor(10, 1, false), anchor(15, 4, true)]);
-        index.state_changed(State::Filling(Term::ZERO));
-        index.state_changed(State::InStep);
+        index.state_changed(State::SnapshotTransfer(Term::ZERO));
+        index.state_changed(State::InSync);
         assert_eq!(index.find(at(40)), None);
     }
 }

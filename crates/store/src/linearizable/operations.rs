@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use coterie_protocol::internal::request_id::CLIENT_ORIGIN;
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Version};
 use smallvec::SmallVec;
 
 use crate::effect::{Effect, OperationId, OperationKind, encode_database};
@@ -93,7 +93,7 @@ impl Operation {
 
 /// The operations of one node's clients.
 struct Origin {
-    actor: Actor,
+    incarnation: Incarnation,
     /// The number below which they are forgotten.
     floor: u64,
     /// By number, in which order they nearly always come.
@@ -138,7 +138,7 @@ pub(crate) struct Operations {
 impl Operations {
     /// Returns what is known of an operation.
     pub fn find(&self, id: OperationId) -> Known {
-        let Some(origin) = self.origins.iter().find(|it| it.actor == id.origin) else {
+        let Some(origin) = self.origins.iter().find(|it| it.incarnation == id.origin) else {
             return Known::Unknown;
         };
         match origin.place_of(id.number) {
@@ -176,10 +176,13 @@ impl Operations {
             return;
         };
         let dictionary = std::mem::take(&mut self.dictionary);
-        let known = self.origins.iter().position(|it| it.actor == id.origin);
+        let known = self
+            .origins
+            .iter()
+            .position(|it| it.incarnation == id.origin);
         let index = known.unwrap_or_else(|| {
             self.origins.push(Origin {
-                actor: id.origin,
+                incarnation: id.origin,
                 floor: 0,
                 kept: VecDeque::new(),
             });
@@ -277,7 +280,7 @@ impl Operations {
             let effect = Effect::Operation {
                 key: &found.key,
                 id: OperationId {
-                    origin: origin.actor,
+                    origin: origin.incarnation,
                     number: found.number,
                 },
                 settled: origin.floor,
@@ -299,7 +302,7 @@ impl Operations {
             let effect = Effect::Operation {
                 key,
                 id: OperationId {
-                    origin: origin.actor,
+                    origin: origin.incarnation,
                     number: 0,
                 },
                 settled: origin.floor,
@@ -322,7 +325,7 @@ mod tests {
 
     fn id(origin: u16, number: u64) -> OperationId {
         OperationId {
-            origin: Actor(origin),
+            origin: Incarnation(origin),
             number,
         }
     }
@@ -448,7 +451,7 @@ mod tests {
             }
             prop_assert_eq!(copy.all().count(), leader.all().count());
             for (origin, found) in leader.all() {
-                let id = id(origin.actor.0, found.number);
+                let id = id(origin.incarnation.0, found.number);
                 prop_assert_eq!(copy.find(id), leader.find(id));
             }
         }

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
+use coterie_consensus::Position;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Position;
 use coterie_protocol::{DatabaseId, Version};
 
 /// Maximum size of the changes that are kept of a partition, in bytes.
@@ -147,8 +147,8 @@ impl Past {
 
 #[cfg(test)]
 mod tests {
-    use coterie_order::Term;
-    use coterie_protocol::Actor;
+    use coterie_consensus::Term;
+    use coterie_protocol::Incarnation;
 
     use super::*;
 
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn what_follows_a_known_position_is_told() {
-        let term = Term::ZERO.next(Actor(1)).to_bits();
+        let term = Term::ZERO.next(Incarnation(1)).to_bits();
         let mut past = Past::default();
         push(&mut past, at(term, 10), 20, b"a");
         push(&mut past, at(term, 20), 30, b"bc");

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use serde::{Deserialize, Serialize};
 
 use crate::effect::{Effect, OperationId, OperationKind};
 
 /// Origin and kind that neither a request nor an intent has.
-const ORIGIN: Actor = Actor(u16::MAX);
+const ORIGIN: Incarnation = Incarnation(u16::MAX);
 const KIND: OperationKind = OperationKind {
     again: true,
     many: true,

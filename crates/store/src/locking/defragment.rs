@@ -6,7 +6,7 @@ use crate::{Partition, PartitionGuard};
 
 impl Defragment for PartitionGuard<'_> {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
-        self.halves.defragment(defragmenter)
+        self.subpartitions.defragment(defragmenter)
     }
 }
 

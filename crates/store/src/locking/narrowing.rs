@@ -12,15 +12,15 @@ use coterie_base::lock::{Mutex, place};
 use coterie_protocol::slot::SLOTS;
 use coterie_protocol::{PartitionId, Version};
 
-use crate::locking::subpartitions::Halves;
-use crate::mode::Half;
+use crate::locking::subpartitions::Subpartitions;
+use crate::mode::ConsistencyMode;
 use crate::{Partition, PartitionGuard, Store, measure};
 
 /// How long [`Store::lock_briefly`] waits.
 const MOMENT: Duration = Duration::from_millis(2);
 
 /// The second lock of a partition. Unless the first is narrowed, it has an empty partition.
-pub(crate) type Rest = Mutex<Halves, { place::PARTITION }>;
+pub(crate) type Rest = Mutex<Subpartitions, { place::PARTITION }>;
 
 /// A [`Rest`], from its first use on.
 pub(crate) type LazyRest = OnceLock<Box<Rest>>;
@@ -44,7 +44,7 @@ impl Store {
     /// Other nodes and Redis replicas need a partition's changes in the order of their versions. For other nodes, only one part
     /// may log changes: this one if it `writes`, or else the rest. For Redis replicas, nothing is narrowed.
     pub fn narrow<'a>(&'a self, guard: &mut PartitionGuard<'a>, keys: &[&[u8]], writes: bool) {
-        debug_assert!(guard.halves.part == Part::Whole);
+        debug_assert!(guard.subpartitions.part == Part::Whole);
         if keys.is_empty() || !guard.is_led() || guard.is_tapped() || !guard.merged().is_empty() {
             return;
         }
@@ -53,13 +53,13 @@ impl Store {
             return;
         }
         let id = guard.id();
-        let empty = || Box::new(Mutex::new(Halves::new(id, 0)));
+        let empty = || Box::new(Mutex::new(Subpartitions::new(id, 0)));
         let lock = self.rests[id.index()].get_or_init(empty);
         let mut rest = lock.lock_nth(rank(id));
-        *rest.get_mut(Half::Ordered) = guard.split_off(keys, writes);
+        *rest.get_mut(ConsistencyMode::Linearizable) = guard.split_off(keys, writes);
         let hashes: Box<[u64]> = keys.iter().map(|key| guard.hash(key)).collect();
-        (rest.part, guard.halves.part) = (Part::Only(hashes.clone()), Part::AllBut(hashes));
-        std::mem::swap(&mut *rest, &mut *guard.halves);
+        (rest.part, guard.subpartitions.part) = (Part::Only(hashes.clone()), Part::AllBut(hashes));
+        std::mem::swap(&mut *rest, &mut *guard.subpartitions);
         // Those who lock the rest account for its changes.
         guard.before.0 = guard.before.0.wrapping_sub(measure(&rest).0);
         guard.rest = Some(lock);
@@ -94,7 +94,7 @@ impl PartitionGuard<'_> {
     /// Returns whether a key of the partition is behind the other lock.
     #[inline]
     pub fn lacks(&self, key: &[u8]) -> bool {
-        match &self.halves.part {
+        match &self.subpartitions.part {
             Part::Whole => false,
             Part::Only(hashes) => !hashes.contains(&self.hash(key)),
             Part::AllBut(hashes) => hashes.contains(&self.hash(key)),
@@ -103,7 +103,7 @@ impl PartitionGuard<'_> {
 
     /// Returns whether all keys of the partition are behind this lock.
     pub fn is_whole(&self) -> bool {
-        self.halves.part == Part::Whole
+        self.subpartitions.part == Part::Whole
     }
 
     /// Lets the rest log changes, if the lock is narrowed for a write. The holder's changes must then come after those, by
@@ -112,12 +112,12 @@ impl PartitionGuard<'_> {
     /// Does nothing if one of the holder's keys expires: by the time of the rest's changes, a replica may have removed it.
     pub fn let_rest_go_first(&mut self) {
         if let Some(lock) = self.rest
-            && self.is_ordered()
+            && self.is_linearizable_replica()
             && !self.is_read_only()
             && self.due_at() == u64::MAX
         {
             let mut rest = lock.lock_nth(rank(self.id()));
-            self.swap_writer(rest.get_mut(Half::Ordered));
+            self.swap_writer(rest.get_mut(ConsistencyMode::Linearizable));
         }
     }
 
@@ -128,7 +128,7 @@ impl PartitionGuard<'_> {
             return first;
         };
         let mut rest = lock.lock_nth(rank(self.id()));
-        let rest = rest.get_mut(Half::Ordered);
+        let rest = rest.get_mut(ConsistencyMode::Linearizable);
         self.swap_writer(rest);
         let renumbered = first.max(rest.version().successor());
         self.renumber(first, renumbered);
@@ -140,9 +140,12 @@ impl PartitionGuard<'_> {
     pub(crate) fn widen(&mut self, lock: &Rest) {
         let (id, mut rest) = (self.id(), lock.lock_nth(rank(self.id())));
         self.before.0 = self.before.0.wrapping_add(measure(&rest).0);
-        std::mem::swap(&mut *rest, &mut *self.halves);
-        (rest.part, self.halves.part) = (Part::Whole, Part::Whole);
-        let part = std::mem::replace(rest.get_mut(Half::Ordered), Partition::new(id, 0));
+        std::mem::swap(&mut *rest, &mut *self.subpartitions);
+        (rest.part, self.subpartitions.part) = (Part::Whole, Part::Whole);
+        let part = std::mem::replace(
+            rest.get_mut(ConsistencyMode::Linearizable),
+            Partition::new(id, 0),
+        );
         self.join(part);
         // Expiry in the rest has published a time that leaves out the holder's keys.
         self.before.1 = self.due_at();

@@ -5,17 +5,17 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use coterie_base::databases::Databases;
-use coterie_order::{PartitionCopy, Term};
+use coterie_consensus::{ReplicaState, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 
 use crate::locking::narrowing::Part;
-use crate::mode::Half;
+use crate::mode::ConsistencyMode;
 use crate::partition::{Garbage, Partition};
 
 /// See the module.
-pub(crate) struct Halves {
-    ordered: Partition,
-    merging: Option<Box<Partition>>,
+pub(crate) struct Subpartitions {
+    linearizable: Partition,
+    eventual: Option<Box<Partition>>,
     /// Databases that are in the second half.
     merged: Databases,
     /// Those of them that are about to change over, or have just done so, and take no writes. That is over when a later term
@@ -25,65 +25,65 @@ pub(crate) struct Halves {
     pub part: Part,
 }
 
-impl Halves {
+impl Subpartitions {
     pub fn new(id: PartitionId, seed: u64) -> Self {
-        Halves {
-            ordered: Partition::new(id, seed),
-            merging: None,
+        Subpartitions {
+            linearizable: Partition::new(id, seed),
+            eventual: None,
             merged: Databases::default(),
             closed: Default::default(),
             part: Part::Whole,
         }
     }
 
-    pub fn half_of(&self, database: DatabaseId) -> Half {
+    pub fn mode_of(&self, database: DatabaseId) -> ConsistencyMode {
         match self.merged.contains(database) {
-            true => Half::Merging,
-            false => Half::Ordered,
+            true => ConsistencyMode::Eventual,
+            false => ConsistencyMode::Linearizable,
         }
     }
 
     #[inline]
-    pub fn get(&self, half: Half) -> &Partition {
-        match (half, &self.merging) {
-            (Half::Merging, Some(merging)) => merging,
-            _ => &self.ordered,
+    pub fn get(&self, mode: ConsistencyMode) -> &Partition {
+        match (mode, &self.eventual) {
+            (ConsistencyMode::Eventual, Some(eventual)) => eventual,
+            _ => &self.linearizable,
         }
     }
 
     #[inline]
-    pub fn get_mut(&mut self, half: Half) -> &mut Partition {
-        match (half, &mut self.merging) {
-            (Half::Merging, Some(merging)) => merging,
-            _ => &mut self.ordered,
+    pub fn get_mut(&mut self, mode: ConsistencyMode) -> &mut Partition {
+        match (mode, &mut self.eventual) {
+            (ConsistencyMode::Eventual, Some(eventual)) => eventual,
+            _ => &mut self.linearizable,
         }
     }
 
     /// Makes sure that there is a second half.
-    pub(crate) fn begin_merging(&mut self) {
-        if self.merging.is_none() {
-            let (id, seed) = (self.ordered.id(), self.ordered.seed());
-            let mut merging = Box::new(Partition::new(id, seed));
-            merging.set_replicated(true);
-            merging.cold.shared = self.ordered.cold.shared.clone();
-            merging.observers = self.ordered.observers.split_off(&[]);
-            self.merging = Some(merging);
+    pub(crate) fn add_eventual(&mut self) {
+        if self.eventual.is_none() {
+            let (id, seed) = (self.linearizable.id(), self.linearizable.seed());
+            let mut eventual = Box::new(Partition::new(id, seed));
+            eventual.set_eventually_consistent(true);
+            eventual.cold.shared = self.linearizable.cold.shared.clone();
+            eventual.observers = self.linearizable.observers.split_off(&[]);
+            self.eventual = Some(eventual);
         }
     }
 
     /// Whether there is a second half.
     pub fn has_second(&self) -> bool {
-        self.merging.is_some()
+        self.eventual.is_some()
     }
 
     /// Returns the halves that there are.
     pub fn all(&self) -> impl Iterator<Item = &Partition> {
-        std::iter::once(&self.ordered).chain(self.merging.as_deref())
+        std::iter::once(&self.linearizable).chain(self.eventual.as_deref())
     }
 
     /// Returns the halves that there are.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
-        std::iter::once(&mut self.ordered).chain(self.merging.as_deref_mut())
+        std::iter::once(&mut self.linearizable).chain(self.eventual.as_deref_mut())
     }
 
     pub fn merged(&self) -> &Databases {
@@ -91,7 +91,7 @@ impl Halves {
     }
 
     pub fn closed(&self) -> Databases {
-        let copy = self.ordered.copy();
+        let copy = self.linearizable.replica();
         let term = copy.map_or(Term::ZERO, |copy| copy.position().term);
         match self.closed.1.is_empty() || term > self.closed.0 {
             true => Databases::default(),
@@ -100,34 +100,38 @@ impl Halves {
     }
 
     pub fn close(&mut self, databases: Databases) {
-        let copy = self.ordered.copy();
-        let term = copy.map_or(Term::ZERO, PartitionCopy::promised);
+        let copy = self.linearizable.replica();
+        let term = copy.map_or(Term::ZERO, ReplicaState::voted_term);
         self.closed = (term, databases);
     }
 
     /// Deletes everything.
     pub fn empty(&mut self) {
-        self.ordered.clear_all();
-        self.ordered.set_progress(None);
-        self.ordered.release_intents();
-        self.ordered.region = Default::default();
-        if let Some(merging) = &mut self.merging {
-            merging.clear_all();
-            self.ordered.garbage.append(&mut merging.garbage);
+        self.linearizable.clear_all();
+        self.linearizable.set_progress(None);
+        self.linearizable.release_intents();
+        self.linearizable.region = Default::default();
+        if let Some(eventual) = &mut self.eventual {
+            eventual.clear_all();
+            self.linearizable.garbage.append(&mut eventual.garbage);
         }
     }
 
     /// Drops what is left in the second half of databases that are not in it.
     pub fn drop_unmerged(&mut self) {
-        let Some(merging) = self.merging.as_mut().filter(|_| self.ordered.is_ordered()) else {
+        let Some(eventual) = self
+            .eventual
+            .as_mut()
+            .filter(|_| self.linearizable.is_linearizable_replica())
+        else {
             return;
         };
-        for database in merging.databases() {
+        for database in eventual.databases() {
             if !self.merged.contains(database) {
-                merging.drop_known(database);
+                eventual.drop_known(database);
             }
         }
-        self.ordered.garbage.append(&mut merging.garbage);
+        self.linearizable.garbage.append(&mut eventual.garbage);
     }
 
     /// Has exactly these databases merge from now on.
@@ -143,27 +147,29 @@ impl Halves {
             return;
         }
         self.all_mut().for_each(Partition::break_tap);
-        self.begin_merging();
-        let Some(merging) = &mut self.merging else {
+        self.add_eventual();
+        let Some(eventual) = &mut self.eventual else {
             return;
         };
         for database in self.merged.without(&before).iter() {
             if let Carry::As(..) = carry {
                 // The leader may have removed them. Here their deadlines would apply to later increments.
-                let time_ms = self.ordered.expiry_time();
-                self.ordered.take_out_expired(database, time_ms);
+                let time_ms = self.linearizable.expiry_time();
+                self.linearizable.take_out_expired(database, time_ms);
             }
-            let keyspace = self.ordered.take_keyspace(database);
+            let keyspace = self.linearizable.take_keyspace(database);
             match (carry, keyspace) {
                 (Carry::Nothing(_), keyspace) => {
-                    self.ordered.garbage.extend(keyspace.map(Garbage::Keyspace));
-                    merging.begin_unknown(database);
+                    self.linearizable
+                        .garbage
+                        .extend(keyspace.map(Garbage::Keyspace));
+                    eventual.begin_unknown(database);
                 }
                 (_, None) => {}
                 (Carry::As(version, _), Some(keyspace)) => {
-                    merging.take_in(database, keyspace, Some(version));
+                    eventual.take_in(database, keyspace, Some(version));
                 }
-                (Carry::AsWritten, Some(keyspace)) => merging.take_in(database, keyspace, None),
+                (Carry::AsWritten, Some(keyspace)) => eventual.take_in(database, keyspace, None),
             }
         }
         for database in before.without(&self.merged).iter() {
@@ -171,20 +177,20 @@ impl Halves {
                 Carry::As(version, time_ms) => (version, Some(time_ms)),
                 Carry::Nothing(version) => (version, None),
                 // There is no other replica to agree with, so expired keys can be removed later.
-                Carry::AsWritten => (merging.version().successor(), None),
+                Carry::AsWritten => (eventual.version().successor(), None),
             };
-            let entries = merging.give_out(database, version, time_ms);
+            let entries = eventual.give_out(database, version, time_ms);
             if !matches!(carry, Carry::Nothing(_)) {
-                self.ordered.put_entries(database, entries);
+                self.linearizable.put_entries(database, entries);
             }
         }
-        self.ordered.garbage.append(&mut merging.garbage);
+        self.linearizable.garbage.append(&mut eventual.garbage);
         if carry == Carry::AsWritten && self.merged.is_empty() {
             // The node is alone, so that nothing can come late.
-            self.merging = None;
+            self.eventual = None;
         }
         // A checkpoint in progress has to start over.
-        self.ordered.swaps += 1;
+        self.linearizable.swaps += 1;
     }
 }
 
@@ -200,4 +206,4 @@ pub enum Carry {
     Nothing(Version),
 }
 
-coterie_base::defragment_fields!(Halves: ordered, merging);
+coterie_base::defragment_fields!(Subpartitions: linearizable, eventual);

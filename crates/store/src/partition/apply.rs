@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Version};
 
 use super::{Cause, Partition, Removal, discard};
-use crate::Half;
+use crate::ConsistencyMode;
 use crate::access::AccessClock;
 use crate::effect::{Effect, Effects, Kind, MalformedEffect, StringEncoding};
 use crate::keyspace::Keyspace;
@@ -24,7 +24,7 @@ impl Partition {
         version: Version,
         access: &AccessClock,
     ) {
-        debug_assert!(!self.is_replicated());
+        debug_assert!(!self.is_eventually_consistent());
         if let Some((key, field)) = effect.item()
             && self.marks_items(database, key)
         {
@@ -49,7 +49,7 @@ impl Partition {
                     encoding,
                     expire_at,
                     version,
-                    actor: Actor::default(),
+                    incarnation: Incarnation::default(),
                     access: access.initial(),
                 };
                 self.put(database, &parts, access);
@@ -61,7 +61,7 @@ impl Partition {
                     encoding: StringEncoding::Raw,
                     expire_at: None,
                     version,
-                    actor: Actor::default(),
+                    incarnation: Incarnation::default(),
                     access: access.initial(),
                 };
                 self.put(database, &empty, access);
@@ -86,12 +86,12 @@ impl Partition {
             | Effect::FieldUntil { key, .. }
             | Effect::AttributeSet { key, .. } => {
                 self.remove_expired(database, key, version);
-                self.require_shelves(database, effect);
+                self.require_pages(database, effect);
                 self.add(database, effect, (version, access));
             }
             Effect::ElementDelete { kind, key, element } => {
                 self.remove_expired(database, key, version);
-                self.require_shelves(database, effect);
+                self.require_pages(database, effect);
                 let remove = |collection: &mut Collection| collection.remove(element);
                 let from_packed = |mut small: SmallMut<'_>| small.remove_one_of_several(element);
                 let remove = (remove, from_packed);
@@ -175,7 +175,7 @@ impl Partition {
         if self.may_have_stubs() {
             effects
                 .iter()
-                .for_each(|effect| self.require_shelves(database, effect));
+                .for_each(|effect| self.require_pages(database, effect));
         }
         let pairs = effects.iter().filter_map(|effect| match effect {
             Effect::ElementSet { element, value, .. } => Some((*element, *value)),
@@ -285,7 +285,7 @@ impl Partition {
         version: Version,
     ) {
         self.remove_expired(database, key, version);
-        self.require_shelves(database, effect);
+        self.require_pages(database, effect);
         let mut cut = None;
         self.take_from(database, key, kind, version, |entry| {
             cut = Bounds::of(effect).and_then(|bounds| entry.remove_range(bounds));
@@ -359,7 +359,7 @@ impl Partition {
             encoding: StringEncoding::Raw,
             expire_at: None,
             version,
-            actor: Actor::default(),
+            incarnation: Incarnation::default(),
             access: access.initial(),
         };
         self.make_keyspace(database);
@@ -385,7 +385,7 @@ impl Partition {
             found.is_none()
         });
         if is_new == Some(true) {
-            self.count_birth(database, hash);
+            self.count_creation(database, hash);
         }
     }
 
@@ -468,7 +468,7 @@ impl Partition {
             self.observers.note(*removal, !self.follows);
         }
         if is_new == Some(true) {
-            self.count_birth(database, hash);
+            self.count_creation(database, hash);
         }
     }
 
@@ -511,7 +511,7 @@ impl Partition {
         access: u32,
         clock: &AccessClock,
     ) -> Result<(), MalformedEffect> {
-        for effect in Effects::new(database, effects).of(Half::Ordered) {
+        for effect in Effects::new(database, effects).of(ConsistencyMode::Linearizable) {
             let (database, effect) = effect?;
             if self.is_stale_part(database, &effect) {
                 break;

@@ -7,7 +7,7 @@ use coterie_protocol::DatabaseId;
 use smallvec::SmallVec;
 
 use crate::keyspace::cold_usage::{ColdTotals, Counters};
-use crate::value::blocks::ShelfSource;
+use crate::value::blocks::PageSource;
 use crate::value::cold::ColdSource;
 use crate::{Partition, Store};
 
@@ -15,7 +15,7 @@ use crate::{Partition, Store};
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) source: OnceLock<Arc<dyn ColdSource>>,
-    pub(crate) shelves: OnceLock<Arc<ShelfSource>>,
+    pub(crate) pages: OnceLock<Arc<PageSource>>,
     may_have_stubs: AtomicBool,
     /// Bytes that further expanded copies of compressed values may take.
     room_for_copies: AtomicIsize,
@@ -63,8 +63,8 @@ impl Store {
     pub fn set_cold_source(&self, source: Arc<dyn ColdSource>) {
         let source = self.cold.source.get_or_init(|| source);
         self.cold
-            .shelves
-            .get_or_init(|| ShelfSource::new(source.clone()));
+            .pages
+            .get_or_init(|| PageSource::new(source.clone()));
         self.cold.may_have_stubs.store(true, Ordering::Relaxed);
     }
 

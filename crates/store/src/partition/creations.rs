@@ -10,7 +10,7 @@ use super::Partition;
 
 const COUNTERS: usize = 256;
 
-pub(crate) struct Births {
+pub(crate) struct Creations {
     counters: Box<[u32; COUNTERS]>,
     pins: HashTable<Pin>,
 }
@@ -31,9 +31,9 @@ fn is_pin_of(database: DatabaseId, hash: u64) -> impl Fn(&Pin) -> bool {
     move |pin| pin.hash == hash && pin.database == database
 }
 
-impl Births {
+impl Creations {
     pub fn new() -> Self {
-        Births {
+        Creations {
             counters: Box::new([0; COUNTERS]),
             pins: HashTable::new(),
         }
@@ -66,17 +66,17 @@ impl Births {
     }
 
     /// Returns the counts for a part of the partition, which takes the keys with these hashes in all databases.
-    pub fn split_off(&mut self, hashes: impl Iterator<Item = u64>) -> Births {
+    pub fn split_off(&mut self, hashes: impl Iterator<Item = u64>) -> Creations {
         let (counters, mut pins) = (self.counters.clone(), HashTable::new());
         for hash in hashes {
             while let Ok(pin) = self.pins.find_entry(hash, |it| it.hash == hash) {
                 pins.insert_unique(hash, pin.remove().0, |it| it.hash);
             }
         }
-        Births { counters, pins }
+        Creations { counters, pins }
     }
 
-    pub fn join(&mut self, part: &Births) {
+    pub fn join(&mut self, part: &Creations) {
         // A counter only has to differ from what it was before a creation in either part.
         for (own, other) in self.counters.iter_mut().zip(*part.counters) {
             if other.wrapping_sub(*own).cast_signed() > 0 {
@@ -91,35 +91,35 @@ impl Births {
 
 impl Partition {
     /// Returns a number that changes when this key is created. Unless the key is watched, other keys can change it too.
-    pub fn births(&self, database: DatabaseId, key: &[u8]) -> u32 {
-        self.births.of(database, self.hash(key))
+    pub fn creations(&self, database: DatabaseId, key: &[u8]) -> u32 {
+        self.creations.of(database, self.hash(key))
     }
 
     /// Returns the address that the creation of a key writes to, for a prefetch.
     #[inline]
-    pub(crate) fn births_address(&self, database: DatabaseId, hash: u64) -> *const u8 {
-        (&raw const self.births.counters[counter(database, hash)]).cast()
+    pub(crate) fn creations_address(&self, database: DatabaseId, hash: u64) -> *const u8 {
+        (&raw const self.creations.counters[counter(database, hash)]).cast()
     }
 
     #[inline]
-    pub(crate) fn count_birth(&mut self, database: DatabaseId, hash: u64) {
-        let count = &mut self.births.counters[counter(database, hash)];
+    pub(crate) fn count_creation(&mut self, database: DatabaseId, hash: u64) {
+        let count = &mut self.creations.counters[counter(database, hash)];
         *count = count.wrapping_add(1);
-        if !self.births.pins.is_empty() {
-            self.births.unpin(database, hash);
+        if !self.creations.pins.is_empty() {
+            self.creations.unpin(database, hash);
         }
     }
 
     /// Keeps other keys from changing the number of this one. Returns whether that takes a new pin.
-    pub fn pin_births(&mut self, database: DatabaseId, key: &[u8]) -> bool {
-        let (hash, pins) = (self.hash(key), self.births.pins.len());
-        (self.births).pin(database, hash, self.births.of(database, hash));
-        self.births.pins.len() > pins
+    pub fn pin_creations(&mut self, database: DatabaseId, key: &[u8]) -> bool {
+        let (hash, pins) = (self.hash(key), self.creations.pins.len());
+        (self.creations).pin(database, hash, self.creations.of(database, hash));
+        self.creations.pins.len() > pins
     }
 
     /// Drops the pins of the keys that were not watched since the last call.
-    pub fn age_birth_pins(&mut self) {
-        let pins = &mut self.births.pins;
+    pub fn age_creation_pins(&mut self) {
+        let pins = &mut self.creations.pins;
         pins.retain(|it| std::mem::take(&mut it.is_recent));
         pins.shrink_to_fit(|it| it.hash);
     }
@@ -137,14 +137,17 @@ mod tests {
     fn a_pin_follows_its_key_into_a_part_and_lasts_until_it_is_aged_twice() {
         let mut partition = Partition::new(PartitionId(0), 1);
         let keys: [&[u8]; 3] = [b"created", b"moved", b"left"];
-        assert_eq!(keys.map(|it| partition.pin_births(DATABASE, it)), [true; 3]);
+        assert_eq!(
+            keys.map(|it| partition.pin_creations(DATABASE, it)),
+            [true; 3]
+        );
         let mut part = partition.split_off(&keys[..2], true);
-        (0..COUNTERS as u64).for_each(|hash| partition.count_birth(DATABASE, hash));
-        part.count_birth(DATABASE, part.hash(keys[0]));
+        (0..COUNTERS as u64).for_each(|hash| partition.count_creation(DATABASE, hash));
+        part.count_creation(DATABASE, part.hash(keys[0]));
         partition.join(part);
         for expected in [[1, 0, 0], [1, 0, 0], [1, 1, 1]] {
-            assert_eq!(keys.map(|it| partition.births(DATABASE, it)), expected);
-            partition.age_birth_pins();
+            assert_eq!(keys.map(|it| partition.creations(DATABASE, it)), expected);
+            partition.age_creation_pins();
         }
     }
 }

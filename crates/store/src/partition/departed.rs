@@ -6,7 +6,7 @@ use coterie_base::events::{EventClasses, Subkeys};
 use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 
-use crate::Half;
+use crate::ConsistencyMode;
 
 /// A key that expired, or whose fields did, with the details.
 pub type Expiry = (DatabaseId, Box<[u8]>, Departure, ExpiryDetail);
@@ -36,7 +36,7 @@ pub(crate) struct Noted {
 }
 
 /// The expiries in one half of a partition.
-type Expiries = (PartitionId, Half, Discards, Vec<Expiry>);
+type Expiries = (PartitionId, ConsistencyMode, Discards, Vec<Expiry>);
 
 /// How many times this node's replicas had discarded changes at some moment. An expiry is stamped with it under its partition's
 /// lock, since a resynchronization may undo the expiry before it is reported.
@@ -125,10 +125,10 @@ impl Departed {
     }
 
     /// Adds the expired keys that a partition recorded. It must still be locked.
-    pub(crate) fn add(&self, partition: PartitionId, half: Half, expiries: Vec<Expiry>) {
+    pub(crate) fn add(&self, partition: PartitionId, mode: ConsistencyMode, expiries: Vec<Expiry>) {
         self.keys
             .lock()
-            .push((partition, half, self.discards(), expiries));
+            .push((partition, mode, self.discards(), expiries));
         self.any.store(true, Ordering::Release);
     }
 

@@ -63,10 +63,10 @@ impl Partition {
         };
         let removal = Removal::of(database, &entry, Cause::Lookup);
         self.observers.note(removal, !self.follows);
-        match &mut self.replica {
-            Some(replica) => {
+        match &mut self.merge_state {
+            Some(merge_state) => {
                 let hash = xxh3_64_with_seed(entry.key(), self.seed);
-                let grown = replica.remember(database, hash, entry);
+                let grown = merge_state.remember(database, hash, entry);
                 self.allocated_bytes = self.allocated_bytes.wrapping_add_signed(grown);
             }
             None => {
@@ -86,7 +86,7 @@ impl Partition {
         };
         let key = entry.map(|entry| entry.key().to_vec());
         // Followers and recovery remove all that are due with the first logged one, and could not log the rest.
-        let max = if !self.is_replicated() && self.observers.unlogged.is_wanted() {
+        let max = if !self.is_eventually_consistent() && self.observers.unlogged.is_wanted() {
             usize::MAX
         } else {
             STEP

@@ -48,7 +48,7 @@ impl Partition {
         }
         let mut removal = Removal::of(database, entry, Cause::Lookup);
         let due = (self.observers.wants_fields()).then(|| entry.lapsed_fields(now_ms, max));
-        let count = if self.is_replicated() {
+        let count = if self.is_eventually_consistent() {
             self.hide_lapsed(database, key, hash, (now_ms, max))
         } else {
             let change = self.change(database, |keyspace, _| {

@@ -1,10 +1,10 @@
-//! Partitions whose changes have one order: see `coterie-order`. Their state is that of a single node, so each replica comes to
+//! Partitions whose changes have one order: see `coterie-consensus`. Their state is that of a single node, so each replica comes to
 //! the same one by applying the same changes.
 //!
 //! Expiry is not a change: the partition's time says which keys are gone (`time.rs`). Only the leader lets it pass.
 
+use coterie_consensus::{Position, ReplicaState, Standing, State, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, Standing, State, Term};
 use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, Time, discard};
@@ -23,8 +23,8 @@ use crate::{Departure, ExpiryDetail};
 
 /// State of an ordered partition besides its keys.
 #[derive(Default)]
-pub(crate) struct Ordered {
-    copy: PartitionCopy,
+pub(crate) struct Linearizable {
+    copy: ReplicaState,
     /// Requests that were executed for other nodes lately.
     operations: Operations,
     past: Past,
@@ -36,7 +36,7 @@ pub(crate) struct Ordered {
     is_read_only: bool,
 }
 
-impl Ordered {
+impl Linearizable {
     /// Returns the last writes, with the kept changes up to a position if they lack those.
     fn last_writes_until(&mut self, position: Position, partitions: usize) -> &mut LastWrites {
         let new = || Box::new(LastWrites::new(partitions));
@@ -52,11 +52,11 @@ impl Ordered {
     }
 
     /// Returns what a part needs that is only read.
-    pub fn read_only(&self) -> Ordered {
-        Ordered {
+    pub fn read_only(&self) -> Linearizable {
+        Linearizable {
             copy: self.copy.clone(),
             is_read_only: true,
-            ..Ordered::default()
+            ..Linearizable::default()
         }
     }
 
@@ -64,10 +64,10 @@ impl Ordered {
     #[cold]
     fn review_progress(&mut self, before: Standing, time_ms: u64) {
         let now = self.copy.standing();
-        if before.filling.is_none() {
+        if before.snapshot_transfer.is_none() {
             let is_shared = before.is_complete() && before.position.term > Term::ZERO;
             self.progress = is_shared.then(|| Box::new(Progress::at(before.position, time_ms)));
-        } else if now.filling.is_none() || now.position != before.position {
+        } else if now.snapshot_transfer.is_none() || now.position != before.position {
             self.progress = None;
         } else if let Some(progress) = &mut self.progress {
             progress.time_ms = progress.time_ms.max(time_ms);
@@ -77,40 +77,45 @@ impl Ordered {
 
 impl Partition {
     /// Returns the replica's copy as such; `None` if the partition is not ordered.
-    pub fn copy(&self) -> Option<&PartitionCopy> {
-        self.ordered.as_ref().map(|ordered| &ordered.copy)
+    pub fn replica(&self) -> Option<&ReplicaState> {
+        self.linearizable
+            .as_ref()
+            .map(|linearizable| &linearizable.copy)
     }
 
     /// Changes the replica's copy as such. Makes the partition an ordered one if it is not.
-    pub fn change_copy<R>(&mut self, change: impl FnOnce(&mut PartitionCopy) -> R) -> R {
-        let ordered = self.ordered.get_or_insert_default();
-        assert!(!ordered.is_read_only, "only one part of a copy changes");
-        let (before, standing) = (ordered.copy.state(), ordered.copy.standing());
-        let result = change(&mut ordered.copy);
-        let after = ordered.copy.state();
+    pub fn change_replica<R>(&mut self, change: impl FnOnce(&mut ReplicaState) -> R) -> R {
+        let linearizable = self.linearizable.get_or_insert_default();
+        assert!(
+            !linearizable.is_read_only,
+            "only one part of a copy changes"
+        );
+        let (before, standing) = (linearizable.copy.state(), linearizable.copy.standing());
+        let result = change(&mut linearizable.copy);
+        let after = linearizable.copy.state();
         if after != before {
-            ordered.index.state_changed(after);
+            linearizable.index.state_changed(after);
         }
-        if standing.filling.is_some() || matches!(after, State::Filling(_)) {
-            ordered.review_progress(standing, self.time.reached());
+        if standing.snapshot_transfer.is_some() || matches!(after, State::SnapshotTransfer(_)) {
+            linearizable.review_progress(standing, self.time.reached());
         }
-        if after != before && matches!(after, State::Filling(_)) {
+        if after != before && matches!(after, State::SnapshotTransfer(_)) {
             // Requests whose changes were not chosen have not been executed. The leader tells of all others.
-            ordered.operations = Operations::default();
+            linearizable.operations = Operations::default();
             self.replaced_bytes = 0;
             self.region = Default::default();
             // The same goes for their time.
             self.time = Time::ZERO;
-        } else if after == State::Apart
-            && standing.filling.is_some()
-            && ordered.copy.position().term == Term::ZERO
+        } else if after == State::OutOfSync
+            && standing.snapshot_transfer.is_some()
+            && linearizable.copy.position().term == Term::ZERO
         {
             // A recovered cluster keeps what it has of the keys, which is less than a standby's position says.
             self.region = Default::default();
         }
-        self.follows = !ordered.copy.leads();
+        self.follows = !linearizable.copy.leads();
         if self.follows {
-            ordered.operations.intents.abort_active();
+            linearizable.operations.intents.abort_active();
             self.observers.unlogged.all.clear();
         }
         result
@@ -125,46 +130,49 @@ impl Partition {
         everywhere: LogOffset,
     ) {
         self.time.is_untold = false;
-        if let Some(ordered) = &mut self.ordered {
-            ordered.past.forget_until(everywhere);
-            ordered.past.push(before, change, effects);
+        if let Some(linearizable) = &mut self.linearizable {
+            linearizable.past.forget_until(everywhere);
+            linearizable.past.push(before, change, effects);
         }
     }
 
     /// Notes the keys of a change that this replica has made after a position.
     #[inline(never)]
     pub fn note_written_keys(&mut self, before: Position, effects: &[u8], partitions: usize) {
-        if let Some(ordered) = &mut self.ordered {
-            let end = ordered.copy.position().end;
-            (ordered.last_writes_until(before, partitions)).note(before, end, effects);
+        if let Some(linearizable) = &mut self.linearizable {
+            let end = linearizable.copy.position().end;
+            (linearizable.last_writes_until(before, partitions)).note(before, end, effects);
         }
     }
 
     /// Notes the keys of the latest changes, which were made before keys were noted.
     pub fn recall_written_keys(&mut self, partitions: usize) {
-        if let Some(ordered) = self.ordered.as_mut().filter(|it| it.copy.leads()) {
-            let position = ordered.copy.position();
-            ordered.last_writes_until(position, partitions);
+        if let Some(linearizable) = self.linearizable.as_mut().filter(|it| it.copy.leads()) {
+            let position = linearizable.copy.position();
+            linearizable.last_writes_until(position, partitions);
         }
     }
 
     /// Returns an offset of the leader's log after which a key has not changed; `None` if the partition is not ordered.
     pub fn last_change_of(&self, key: &[u8]) -> Option<LogOffset> {
-        let ordered = self.ordered.as_ref()?;
-        let (position, writes) = (ordered.copy.position(), ordered.last_writes.as_ref());
+        let linearizable = self.linearizable.as_ref()?;
+        let (position, writes) = (
+            linearizable.copy.position(),
+            linearizable.last_writes.as_ref(),
+        );
         Some(writes.map_or(position.end, |it| it.of(key, position)))
     }
 
     /// Returns the changes since a position, as far as they are kept.
     pub fn changes_since(&self, from: Position) -> Vec<PastChange> {
-        let ordered = self.ordered.as_ref();
-        ordered.map_or_else(Vec::new, |it| it.past.between(from, it.copy.position()))
+        let linearizable = self.linearizable.as_ref();
+        linearizable.map_or_else(Vec::new, |it| it.past.between(from, it.copy.position()))
     }
 
     /// Returns the index of its positions in the log; `None` unless it is ordered and may be changed.
     pub fn log_index(&mut self) -> Option<&mut LogIndex> {
-        let ordered = self.ordered.as_mut().filter(|it| !it.is_read_only);
-        ordered.map(|it| &mut it.index)
+        let linearizable = self.linearizable.as_mut().filter(|it| !it.is_read_only);
+        linearizable.map(|it| &mut it.index)
     }
 
     /// Notes that its next changes are the records after an offset.
@@ -174,7 +182,9 @@ impl Partition {
 
     /// The same for only those records with higher versions than one.
     pub fn index_position_after(&mut self, version: Version, offset: LogOffset) {
-        let whole = self.copy().filter(|it| it.standing().filling.is_none());
+        let whole = self
+            .replica()
+            .filter(|it| it.standing().snapshot_transfer.is_none());
         if let Some((position, index)) =
             whole.map(|it| it.position().intact()).zip(self.log_index())
         {
@@ -191,8 +201,8 @@ impl Partition {
     /// a partial one may be starting over as a full one, in the same term and so with the same state.
     pub fn index_logged_state(&mut self) {
         if self
-            .copy()
-            .is_some_and(|it| it.standing().filling.is_some())
+            .replica()
+            .is_some_and(|it| it.standing().snapshot_transfer.is_some())
             && let Some(index) = self.log_index()
         {
             index.interrupt();
@@ -225,38 +235,38 @@ impl Partition {
 
     /// Drops the progress unless `change` succeeds.
     fn change_progress(&mut self, change: impl FnOnce(&mut Progress) -> Option<()>) {
-        if let Some(ordered) = &mut self.ordered {
-            ordered.progress.take_if(|it| change(it).is_none());
+        if let Some(linearizable) = &mut self.linearizable {
+            linearizable.progress.take_if(|it| change(it).is_none());
         }
     }
 
     /// Returns from where its resynchronization can be resumed.
     pub fn progress(&self) -> Option<&Progress> {
-        self.ordered.as_ref()?.progress.as_deref()
+        self.linearizable.as_ref()?.progress.as_deref()
     }
 
     /// Sets that from a checkpoint, or drops it when the keys are replaced.
     pub fn set_progress(&mut self, progress: Option<Progress>) {
-        if let Some(ordered) = &mut self.ordered {
-            ordered.progress = progress.map(Box::new);
+        if let Some(linearizable) = &mut self.linearizable {
+            linearizable.progress = progress.map(Box::new);
         }
     }
 
     /// Makes it the partition of a node that is alone.
-    pub(crate) fn end_copy(&mut self) {
-        self.ordered = None;
+    pub(crate) fn end_replica(&mut self) {
+        self.linearizable = None;
         self.replaced_bytes = 0;
         self.follows = false;
     }
 
     /// Returns whether changes of the partition have one order.
-    pub fn is_ordered(&self) -> bool {
-        self.ordered.is_some()
+    pub fn is_linearizable_replica(&self) -> bool {
+        self.linearizable.is_some()
     }
 
     /// Returns whether this is part of an ordered partition whose other part makes the changes.
     pub fn is_read_only(&self) -> bool {
-        self.ordered.as_ref().is_some_and(|it| it.is_read_only)
+        self.linearizable.as_ref().is_some_and(|it| it.is_read_only)
     }
 
     /// Returns whether this replica may change the partition.
@@ -308,9 +318,9 @@ impl Partition {
         if let Some(source) = Source::of(effect) {
             self.note_source(database, &source, version);
         } else if !self.region.note(effect)
-            && let Some(ordered) = &mut self.ordered
+            && let Some(linearizable) = &mut self.linearizable
         {
-            ordered
+            linearizable
                 .operations
                 .note(database, effect, version, &self.large_replies);
             if let Some(id) = Intent::owner_in(effect) {
@@ -321,8 +331,10 @@ impl Partition {
 
     /// Adds to the dictionary of the next reply. If a string is missing then, so is the reply.
     fn note_source(&mut self, database: DatabaseId, source: &Source<'_>, version: Version) {
-        let mut dictionary = match &mut self.ordered {
-            Some(ordered) if source.index > 0 => std::mem::take(&mut ordered.operations.dictionary),
+        let mut dictionary = match &mut self.linearizable {
+            Some(linearizable) if source.index > 0 => {
+                std::mem::take(&mut linearizable.operations.dictionary)
+            }
             _ => Dictionary::default(),
         };
         if let Some(entry) = self.entry(database, source.key)
@@ -333,20 +345,24 @@ impl Partition {
                 dictionary.add(it)
             });
         }
-        if let Some(ordered) = &mut self.ordered {
-            ordered.operations.dictionary = dictionary;
+        if let Some(linearizable) = &mut self.linearizable {
+            linearizable.operations.dictionary = dictionary;
         }
     }
 
     /// Returns a reply with references to the sources that were just applied; `None` if it has none of their strings.
     pub fn encode_reply(&self, reply: &[u8]) -> Option<Vec<u8>> {
-        self.ordered.as_ref()?.operations.dictionary.encode(reply)
+        self.linearizable
+            .as_ref()?
+            .operations
+            .dictionary
+            .encode(reply)
     }
 
     /// Returns whether a distributed transaction has anything here.
     #[inline(always)]
     pub fn has_intents(&self) -> bool {
-        self.ordered
+        self.linearizable
             .as_ref()
             .is_some_and(|it| !it.operations.intents.all.is_empty())
     }
@@ -354,36 +370,40 @@ impl Partition {
     /// Returns whether a distributed transaction has locked keys here. A decision that waits to be forgotten has not.
     #[inline(always)]
     pub fn has_key_locks(&self) -> bool {
-        self.has_intents() && (self.ordered.iter()).any(|it| it.operations.intents.has_locks())
+        self.has_intents() && (self.linearizable.iter()).any(|it| it.operations.intents.has_locks())
     }
 
     /// Returns what distributed transactions have here; `None` if the partition is not ordered.
     pub fn intents_mut(&mut self) -> Option<&mut Intents> {
-        Some(&mut self.ordered.as_mut()?.operations.intents)
+        Some(&mut self.linearizable.as_mut()?.operations.intents)
     }
 
     pub(crate) fn intent(&self, id: u64) -> Option<&Intent> {
-        self.ordered.as_ref()?.operations.intents.all.get(&id)
+        self.linearizable.as_ref()?.operations.intents.all.get(&id)
     }
 
     /// Returns what is known of a request.
     pub fn operation(&self, id: OperationId) -> Known {
-        let ordered = self.ordered.as_ref();
-        ordered.map_or(Known::Unknown, |ordered| ordered.operations.find(id))
+        let linearizable = self.linearizable.as_ref();
+        linearizable.map_or(Known::Unknown, |linearizable| {
+            linearizable.operations.find(id)
+        })
     }
 
     /// Appends the requests that were executed for other nodes lately, as effects.
     pub fn encode_requests(&self, out: &mut Vec<u8>) {
-        if let Some(ordered) = &self.ordered {
-            ordered.operations.encode_all(out);
+        if let Some(linearizable) = &self.linearizable {
+            linearizable.operations.encode_all(out);
         }
         self.region.encode_all(out);
     }
 
     /// Appends only the requests that were executed after a version.
     pub fn encode_requests_after(&self, version: Version, out: &mut Vec<u8>) {
-        if let Some(ordered) = &self.ordered {
-            ordered.operations.encode_since(version.successor(), out);
+        if let Some(linearizable) = &self.linearizable {
+            linearizable
+                .operations
+                .encode_since(version.successor(), out);
         }
     }
 

@@ -106,10 +106,10 @@ impl Store {
             return Turn::Busy;
         };
         let mut values = Vec::new();
-        for half in guard.halves.all() {
-            let all = half
+        for subpartition in guard.subpartitions.all() {
+            let all = subpartition
                 .databases()
-                .filter_map(|it| half.find(it, &key, 0)?.own_module());
+                .filter_map(|it| subpartition.find(it, &key, 0)?.own_module());
             values.extend(all.filter(|it| it.needs_maintenance()).cloned());
         }
         if values.is_empty() {

@@ -10,7 +10,7 @@ use crate::value::entry::Entry;
 use crate::value::state::{Context, KeyState, sums_of};
 
 /// Replication state of a partition: tombstones, digest tree and stable horizon.
-pub(crate) struct Replica {
+pub(crate) struct MergeState {
     seed: u64,
     databases: Vec<Option<Box<Beside>>>,
     /// For each bucket of keys, the XOR of the digests of its live keys.
@@ -36,9 +36,9 @@ pub(crate) struct Beside {
     pub thinned: HashSet<Box<[u8]>>,
 }
 
-impl Replica {
+impl MergeState {
     pub fn new(seed: u64) -> Self {
-        Replica {
+        MergeState {
             seed,
             databases: Vec::new(),
             tree: Box::new([0; BUCKETS]),
@@ -165,7 +165,7 @@ impl Replica {
     }
 
     /// Records a stable horizon. Returns whether tombstones up to it may be collected now.
-    pub(crate) fn raise_horizon(&mut self, horizon: Version) -> bool {
+    pub(crate) fn raise_watermark(&mut self, horizon: Version) -> bool {
         self.due = self.due.max(horizon);
         if self.held || self.due <= self.horizon {
             return false;
@@ -177,6 +177,6 @@ impl Replica {
     /// Holds or releases tombstones. None is collected while they are held. Returns whether some may be collected now.
     pub fn hold(&mut self, held: bool) -> bool {
         self.held = held;
-        self.raise_horizon(Version::ZERO)
+        self.raise_watermark(Version::ZERO)
     }
 }

@@ -44,16 +44,16 @@ use crate::value::collection::Collection;
 use crate::value::entry::Entry;
 use crate::value::state::Context;
 use cold::Cold;
-use creations::Births;
+use creations::Creations;
 use departed::Expiry;
-use linearizable::Ordered;
-use merge_state::Replica;
+use linearizable::Linearizable;
+use merge_state::MergeState;
 use observers::{Cause, Observers, Removal};
 use time::{Time, note_removal};
 use used::UsedKeys;
 
-pub use undo::Aside;
 pub(crate) use undo::KeyBefore;
+pub use undo::UndoImage;
 pub use unlogged::Expired;
 pub use walked::Gone;
 pub use walked::Walker;
@@ -86,10 +86,10 @@ pub struct Partition {
     pub(crate) working_memory: Arc<MemoryPool>,
     pub(crate) garbage: Vec<Garbage>,
     /// Additional state of a replicated partition.
-    pub(crate) replica: Option<Box<Replica>>,
+    pub(crate) merge_state: Option<Box<MergeState>>,
     pub(crate) cold: Cold,
     /// State of an ordered partition.
-    ordered: Option<Ordered>,
+    linearizable: Option<Linearizable>,
     /// Shared by all partitions of a store.
     pub(crate) large_replies: Arc<LargeReplies>,
     pub(crate) region: RegionTable,
@@ -98,7 +98,7 @@ pub struct Partition {
     used: UsedKeys,
     /// Epoch in which the partition moved to this node, where it started empty; 0 if it did not move.
     joined: Epoch,
-    births: Births,
+    creations: Creations,
 }
 
 impl Partition {
@@ -117,15 +117,15 @@ impl Partition {
             replaced_bytes: 0,
             working_memory: MemoryPool::unlimited(),
             garbage: Vec::new(),
-            replica: None,
+            merge_state: None,
             cold: Cold::default(),
-            ordered: None,
+            linearizable: None,
             large_replies: Arc::default(),
             region: RegionTable::default(),
             follows: false,
             used: UsedKeys::default(),
             joined: Epoch::default(),
-            births: Births::new(),
+            creations: Creations::new(),
         }
     }
 
@@ -199,7 +199,7 @@ impl Partition {
                 .flatten()
                 .map(|keyspace| keyspace.allocated_bytes())
                 .sum::<usize>()
-                + self.replica.as_ref().map_or(0, |r| r.allocated_bytes())
+                + self.merge_state.as_ref().map_or(0, |r| r.allocated_bytes())
         );
         self.allocated_bytes
     }
@@ -240,8 +240,8 @@ impl Partition {
 
     /// State that affects how keys of a database merge.
     pub(crate) fn context(&self, database: DatabaseId) -> Context {
-        match &self.replica {
-            Some(replica) => replica.context(database),
+        match &self.merge_state {
+            Some(merge_state) => merge_state.context(database),
             None => Context {
                 floor: Stamp::ZERO,
                 horizon: Version::ZERO,
@@ -360,8 +360,8 @@ impl Partition {
                 let removal = Removal::of(database, &entry, Cause::Lookup);
                 self.observers.note(removal, true);
                 let mut grown = -freed_bytes;
-                match &mut self.replica {
-                    Some(replica) => grown += replica.remember(database, hash, entry),
+                match &mut self.merge_state {
+                    Some(merge_state) => grown += merge_state.remember(database, hash, entry),
                     None => {
                         self.time.is_untold = true;
                         note_removal((&mut self.clock, &mut self.time), now_ms);

@@ -1,6 +1,6 @@
 //! Applies changes to the module values of a partition.
 
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Version};
 
 use crate::effect::{Effect, Kind, StringEncoding};
 use crate::value::module::partial::{Part, Partial};
@@ -53,7 +53,7 @@ impl Partition {
                     encoding: StringEncoding::Raw,
                     expire_at,
                     version,
-                    actor: Actor::default(),
+                    incarnation: Incarnation::default(),
                     access: access.initial(),
                 };
                 self.put(database, &empty, access);

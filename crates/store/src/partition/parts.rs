@@ -3,28 +3,28 @@
 use coterie_protocol::Version;
 
 use super::Partition;
-use super::linearizable::Ordered;
+use super::linearizable::Linearizable;
 
 impl Partition {
     /// Moves these keys of all databases into a new partition, which goes on from this one's version. Of an ordered one,
     /// only the new part can be changed afterwards if it `writes`, or else only the old one.
     pub(crate) fn split_off(&mut self, keys: &[&[u8]], writes: bool) -> Partition {
-        debug_assert!(!self.is_replicated() && self.is_led() && !self.is_tapped());
+        debug_assert!(!self.is_eventually_consistent() && self.is_led() && !self.is_tapped());
         let hashed: Vec<_> = keys.iter().map(|key| (*key, self.hash(key))).collect();
         let mut part = Partition {
             clock: self.clock,
             time: self.time,
             working_memory: self.working_memory.clone(),
-            births: self.births.split_off(hashed.iter().map(|it| it.1)),
+            creations: self.creations.split_off(hashed.iter().map(|it| it.1)),
             cold: self.cold.split_off(),
             observers: self.observers.split_off(keys),
-            ordered: self.ordered.as_ref().map(Ordered::read_only),
+            linearizable: self.linearizable.as_ref().map(Linearizable::read_only),
             large_replies: self.large_replies.clone(),
             ..Partition::new(self.id, self.seed)
         };
         part.observers.walks = self.observers.walks.split_off();
         if writes {
-            std::mem::swap(&mut self.ordered, &mut part.ordered);
+            std::mem::swap(&mut self.linearizable, &mut part.linearizable);
         }
         for database in self.databases() {
             let taken = self.change(database, |keyspace, _| {
@@ -47,8 +47,8 @@ impl Partition {
             true => (other, self),
             false => (self, other),
         };
-        reader.ordered = writer.ordered.take();
-        writer.ordered = reader.ordered.as_ref().map(Ordered::read_only);
+        reader.linearizable = writer.linearizable.take();
+        writer.linearizable = reader.linearizable.as_ref().map(Linearizable::read_only);
     }
 
     /// Renumbers its changes from one version on, so that the first of them gets a later one.
@@ -75,9 +75,9 @@ impl Partition {
                 self.put_entries(database, keyspace.into_entries().collect());
             }
         }
-        self.births.join(&part.births);
+        self.creations.join(&part.creations);
         if self.is_read_only() {
-            self.ordered = part.ordered.take();
+            self.linearizable = part.linearizable.take();
         }
         self.clock.observe(part.version());
         self.time.join(part.time);

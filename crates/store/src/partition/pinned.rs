@@ -81,7 +81,7 @@ impl Entry {
     /// Whether a [`Pinned`] copy is cheap, whereas encoding the value needs the disk or takes long.
     pub(crate) fn is_read_unlocked(&self) -> bool {
         self.is_stub()
-            || self.has_cold_shelves()
+            || self.has_cold_pages()
             || self.is_large_module()
             || self
                 .own_module()
@@ -116,7 +116,7 @@ impl Store {
 pub struct Pinned {
     database: DatabaseId,
     entry: Entry,
-    /// Cold shelves keep their files themselves.
+    /// Cold pages keep their files themselves.
     file: Option<FilePin>,
 }
 
@@ -191,7 +191,7 @@ impl PinnedQueue {
         self.bytes
     }
 
-    /// Returns the next entry. It is no stub, but may have cold shelves. Blocks.
+    /// Returns the next entry. It is no stub, but may have cold pages. Blocks.
     pub fn read(&mut self, store: &Store) -> Result<Option<(DatabaseId, Entry)>, UnreadableKey> {
         let source = store.cold.source.get().map(|it| &**it);
         if self.batch.0 == 0 && !self.is_empty() {
@@ -236,7 +236,9 @@ impl Store {
         visit: &mut dyn FnMut(DatabaseId, &Entry) -> Result<(), E>,
     ) -> io::Result<Result<(), E>> {
         let mut databases = BTreeSet::new();
-        self.look_at_all(id, &mut |half| databases.extend(half.databases()));
+        self.look_at_all(id, &mut |subpartition| {
+            databases.extend(subpartition.databases())
+        });
         for database in databases {
             if let Err(error) =
                 self.visit_database(database, &|| self.lock_for(id, database), visit)?

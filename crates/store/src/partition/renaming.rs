@@ -68,7 +68,7 @@ impl RenamedKeys {
 impl Entry {
     /// Returns whether its value is complete and refers to nothing on disk, so that it can move to any partition.
     pub fn is_in_memory(&self) -> bool {
-        !self.is_stub() && !self.has_cold_shelves() && !self.is_partial()
+        !self.is_stub() && !self.has_cold_pages() && !self.is_partial()
     }
 }
 
@@ -108,7 +108,7 @@ impl Partition {
     ) {
         self.tell_whole(database, key);
         self.put_as(to, entry, version);
-        self.count_birth(database, self.hash(key));
+        self.count_creation(database, self.hash(key));
         self.clock.observe(version);
     }
 

@@ -91,7 +91,7 @@ impl Partition {
     pub fn set_walking(&mut self, walker: Walker, is_running: bool) {
         self.observers.walks.are_running[walker as usize] = is_running;
         self.observers.walks.gone[walker as usize] =
-            (is_running && !self.is_replicated()).then(Vec::new);
+            (is_running && !self.is_eventually_consistent()).then(Vec::new);
         self.observers.walks.renamed[walker as usize] = None;
         self.hold_tombstones(self.is_walked());
     }

@@ -27,7 +27,7 @@ impl Checksum {
         Self::try_of_value(entry, now_ms).expect("the shelves are readable")
     }
 
-    /// The same for an entry that may have cold shelves. Blocks for those.
+    /// The same for an entry that may have cold pages. Blocks for those.
     pub fn try_of_value(entry: &Entry, now_ms: u64) -> Result<Self, ColdError> {
         let mut hash = Xxh3::new();
         add_value(&mut hash, entry, now_ms)?;

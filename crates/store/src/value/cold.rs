@@ -4,7 +4,7 @@ use bytes::Bytes;
 use coterie_disk::tier::{Address, FileId, FilePin, Loaded};
 use coterie_types::chunks::Chunk;
 
-use crate::ColdShelf;
+use crate::ColdPage;
 
 /// How long a reader may wait for a value on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,11 +47,11 @@ pub trait ColdSource: Send + Sync {
 /// Returns resident copies of chunks. The cold ones don't stay loaded. Blocks.
 pub(crate) fn read_chunks(chunks: &[&Chunk]) -> Result<Vec<Chunk>, ColdError> {
     let mut all = Vec::with_capacity(chunks.len());
-    for batch in chunks.chunks(ColdShelf::BATCH) {
-        let cold = Vec::from_iter(batch.iter().copied().filter_map(ColdShelf::of));
-        let _loaded = ColdShelf::preload_chunks(&cold);
+    for batch in chunks.chunks(ColdPage::BATCH) {
+        let cold = Vec::from_iter(batch.iter().copied().filter_map(ColdPage::of));
+        let _loaded = ColdPage::preload_chunks(&cold);
         for &chunk in batch {
-            all.push(match ColdShelf::of(chunk) {
+            all.push(match ColdPage::of(chunk) {
                 Some(cold) => cold.read_chunk(Wait::Block)?,
                 None => chunk.clone(),
             });

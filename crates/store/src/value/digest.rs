@@ -46,9 +46,9 @@ pub(crate) fn item(item: Item, name: u64, stamp: Stamp, base: Stamp, total: i64)
     bytes[0] = item as u8;
     bytes[1..9].copy_from_slice(&name.to_le_bytes());
     bytes[9..17].copy_from_slice(&stamp.version.to_bits().to_le_bytes());
-    bytes[17..19].copy_from_slice(&stamp.actor.0.to_le_bytes());
+    bytes[17..19].copy_from_slice(&stamp.incarnation.0.to_le_bytes());
     bytes[19..27].copy_from_slice(&base.version.to_bits().to_le_bytes());
-    bytes[27..29].copy_from_slice(&base.actor.0.to_le_bytes());
+    bytes[27..29].copy_from_slice(&base.incarnation.0.to_le_bytes());
     bytes[29..37].copy_from_slice(&total.to_le_bytes());
     xxh3_64(&bytes)
 }

@@ -1,14 +1,14 @@
-//! A register that is also a counter: the last value written, and what each actor has added to it since.
+//! A register that is also a counter: the last value written, and what each incarnation has added to it since.
 //!
-//! It is a join semilattice: the higher stamp wins, and for each actor the part with the higher pair of base and stamp.
+//! It is a join semilattice: the higher stamp wins, and for each incarnation the part with the higher pair of base and stamp.
 //! The *base* of a part is the stamp of the value that it adds to. A newer value discards parts on older bases; a part
 //! on a newer base does not count until that value arrives. If there was no value, the base is a mark before which
-//! nothing exists: the latest mark that the coordinator knew of, with the actor [`NOBODY`]. Marks are forgotten in
+//! nothing exists: the latest mark that the coordinator knew of, with the incarnation [`NOBODY`]. Marks are forgotten in
 //! time, so such a base only has to be as late as the known mark. If the known mark was made by [`behind`], an earlier
 //! base counts too: its version only tells when the coordinator learnt of a horizon.
 
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{Actor, Stamp, Version};
+use coterie_protocol::{Incarnation, Stamp, Version};
 
 use crate::Merged;
 use crate::effect::StringEncoding;
@@ -16,10 +16,10 @@ use crate::value::digest::{Item, Sums, item, plain_item};
 use crate::value::entry::Entry;
 use crate::value::sketch::Sketch;
 
-/// Actor of a base that is a mark instead of a value's stamp. No node ever has it.
-pub(crate) const NOBODY: Actor = Actor(u16::MAX);
+/// Incarnation of a base that is a mark instead of a value's stamp. No node ever has it.
+pub(crate) const NOBODY: Incarnation = Incarnation(u16::MAX);
 
-/// Total that one actor has added to a value.
+/// Total that one incarnation has added to a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Part {
     pub base: Stamp,
@@ -48,19 +48,19 @@ pub(crate) struct Register {
     pub last: Option<(Stamp, Content)>,
     /// Expiry of a hash field with the last written value.
     pub expire_at: Option<u64>,
-    /// Sorted by actor.
+    /// Sorted by incarnation.
     pub parts: Vec<Part>,
     /// Sorted by base.
     pub sketches: Vec<Sketch>,
 }
 
-/// The highest actor that a node can have.
-const LAST: Actor = Actor(u16::MAX - 1);
+/// The highest incarnation that a node can have.
+const LAST: Incarnation = Incarnation(u16::MAX - 1);
 
 /// Returns the stamp right before another.
 pub(crate) fn before(stamp: Stamp) -> Stamp {
-    match stamp.actor.0.checked_sub(1) {
-        Some(actor) => Stamp::new(stamp.version, Actor(actor)),
+    match stamp.incarnation.0.checked_sub(1) {
+        Some(incarnation) => Stamp::new(stamp.version, Incarnation(incarnation)),
         None => {
             let version = stamp.version.to_bits().saturating_sub(1);
             Stamp::new(Version::from_bits(version), LAST)
@@ -120,7 +120,8 @@ impl Register {
     /// Whether additions to this base count.
     pub fn is_current(&self, base: Stamp, mark: Stamp) -> bool {
         let present = self.base(mark);
-        let is_after_all = base.actor == NOBODY && (base > present || present.actor == NOBODY);
+        let is_after_all =
+            base.incarnation == NOBODY && (base > present || present.incarnation == NOBODY);
         // The value has the same version as the base, so both are concurrent. Additions continue on the value,
         // whichever was first.
         let goes_on = !self.has_value() || base.version == present.version;
@@ -130,14 +131,14 @@ impl Register {
     /// Whether additions to this base are gone.
     pub fn is_gone(&self, base: Stamp, stamp: Stamp, mark: Stamp) -> bool {
         let present = self.base(mark);
-        let is_after_all = base.actor == NOBODY && present.actor == NOBODY;
+        let is_after_all = base.incarnation == NOBODY && present.incarnation == NOBODY;
         stamp <= mark || base < present && !is_after_all
     }
 
     /// Prepares for an addition to this base. If there was no value, everything older has expired and been forgotten
     /// elsewhere, and is dropped here too.
     pub(crate) fn begin_at(&mut self, base: Stamp) {
-        if base.actor == NOBODY {
+        if base.incarnation == NOBODY {
             self.raise(behind(base.version));
         }
     }
@@ -161,7 +162,7 @@ impl Register {
     ) -> Merged {
         let bases = self.parts.iter().map(|part| part.base);
         let bases = bases.chain(self.sketches.iter().map(|sketch| sketch.base));
-        let began = bases.filter(|base| base.actor == NOBODY).max();
+        let began = bases.filter(|base| base.incarnation == NOBODY).max();
         if began.is_some_and(|began| stamp.version < began.version) {
             return Merged::Superseded;
         }
@@ -185,7 +186,7 @@ impl Register {
         Merged::New
     }
 
-    /// Merges the part of an actor.
+    /// Merges the part of an incarnation.
     pub fn count(&mut self, part: Part, mark: Stamp) -> Merged {
         if self.is_gone(part.base, part.stamp, mark) {
             return Merged::Superseded;
@@ -193,7 +194,7 @@ impl Register {
         self.begin_at(part.base);
         match self
             .parts
-            .binary_search_by_key(&part.stamp.actor, |part| part.stamp.actor)
+            .binary_search_by_key(&part.stamp.incarnation, |part| part.stamp.incarnation)
         {
             Ok(at) => {
                 let present = &mut self.parts[at];
@@ -207,16 +208,19 @@ impl Register {
         Merged::New
     }
 
-    /// Returns base and total of the part that an actor has to emit to add `delta`. All changes up to version `settled`
+    /// Returns base and total of the part that an incarnation has to emit to add `delta`. All changes up to version `settled`
     /// are known.
     pub fn next_part(
         &self,
-        actor: Actor,
+        incarnation: Incarnation,
         delta: i64,
         mark: Stamp,
         settled: Version,
     ) -> (Stamp, i64) {
-        let own = self.parts.iter().find(|part| part.stamp.actor == actor);
+        let own = self
+            .parts
+            .iter()
+            .find(|part| part.stamp.incarnation == incarnation);
         if let Some(own) = own.filter(|own| self.counts(own, mark)) {
             return (own.base, own.total.saturating_add(delta));
         }

@@ -3,7 +3,7 @@
 //! A field is named by the stamp of the write that added it, so concurrent writes never meet in one field, and a write
 //! supersedes another by deleting its field. The names alone make a hash a string, so reads need no policy.
 
-use coterie_protocol::{Actor, Stamp, Version};
+use coterie_protocol::{Incarnation, Stamp, Version};
 
 use crate::value::collection::Collection;
 use crate::{Entry, Kind, ValueType};
@@ -17,7 +17,7 @@ pub const STAMP_BYTES: usize = 10;
 pub fn stamp_bytes(stamp: Stamp) -> [u8; STAMP_BYTES] {
     let mut bytes = [0; STAMP_BYTES];
     bytes[..8].copy_from_slice(&stamp.version.to_bits().to_be_bytes());
-    bytes[8..].copy_from_slice(&stamp.actor.0.to_be_bytes());
+    bytes[8..].copy_from_slice(&stamp.incarnation.0.to_be_bytes());
     bytes
 }
 
@@ -25,7 +25,7 @@ pub fn stamp_bytes(stamp: Stamp) -> [u8; STAMP_BYTES] {
 pub fn stamp_from(bytes: &[u8; STAMP_BYTES]) -> Stamp {
     let [version @ .., high, low] = *bytes;
     let version = Version::from_bits(u64::from_be_bytes(version));
-    Stamp::new(version, Actor(u16::from_be_bytes([high, low])))
+    Stamp::new(version, Incarnation(u16::from_be_bytes([high, low])))
 }
 
 /// Returns the field of the sibling with this stamp.

@@ -3,11 +3,11 @@
 use std::io;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::{RecoveryPlan, Topology};
+use coterie_consensus::Position;
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_engine::Engine;
-use coterie_order::Position;
 use coterie_protocol::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ pub(super) struct Baseline {
 impl Baseline {
     pub(super) fn store(plan: &RecoveryPlan, engine: &Engine) -> io::Result<()> {
         let (is_partial, ids) = (engine.is_partial(), engine.store().ids());
-        let standings = ids.map(|id| engine.copy_of(id).standing());
+        let standings = ids.map(|id| engine.replica_of(id).standing());
         let baseline = Baseline {
             lost: plan.lost.iter().map(|(id, _)| *id).collect(),
             positions: standings
@@ -55,10 +55,10 @@ impl ClusterNode {
                 .filter_map(|it| *it.positions.get(id.index())?);
             (
                 id,
-                positions.max().unwrap_or(Position::ZERO)..engine.copy_of(id).position(),
+                positions.max().unwrap_or(Position::ZERO)..engine.replica_of(id).position(),
             )
         }));
-        if baselines.is_empty() || !aside(move || engine.save_changes(lost)).await {
+        if baselines.is_empty() || !offload(move || engine.save_changes(lost)).await {
             tracing::error!(
                 "can't tell all writes that the recovered cluster lacks: keep this node's data directory, which has them. \
                  `coterie-ctl wal dump` prints its write-ahead log"

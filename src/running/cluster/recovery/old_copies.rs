@@ -30,8 +30,8 @@ impl ClusterNode {
     fn old_copies(&self) -> Vec<Option<Claim>> {
         let engine = &self.replication.engine;
         let claim = |id| {
-            let (promised, _) = engine.store().promised(id);
-            Some(Claim::new(promised, engine.old_standing(id)?))
+            let (voted_term, _) = engine.store().voted_term(id);
+            Some(Claim::new(voted_term, engine.old_standing(id)?))
         };
         engine.store().ids().map(claim).collect()
     }

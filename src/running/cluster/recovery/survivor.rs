@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coterie_base::offload::{aside, try_aside};
+use coterie_base::offload::{offload, try_offload};
 use coterie_cluster::topology::{self, RecoveryPlan};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_executor::cluster::{log_failure, own_id};
@@ -42,7 +42,7 @@ pub(super) struct Report {
 pub(in crate::running::cluster) fn register(endpoints: &Endpoints, cluster: &Arc<ClusterNode>) {
     old_copies::register(endpoints, cluster);
     endpoints.serve(&inquiry::INQUIRY, cluster, |cluster, _, ()| {
-        aside(move || Some(cluster.answer_inquiry()))
+        offload(move || Some(cluster.answer_inquiry()))
     });
     endpoints.serve(&STEP, cluster, |cluster, _, request| async move {
         let is_commit = matches!(request, Request::Commit(_));
@@ -58,7 +58,7 @@ impl ClusterNode {
     /// Carries out a request, on a thread that may block.
     pub(super) async fn take_step(&self, request: Request) -> Response {
         let cluster = self.clone();
-        let done = try_aside(move || {
+        let done = try_offload(move || {
             match request {
                 Request::Report => cluster.check_restart()?,
                 Request::Prepare(plan) => {
@@ -88,7 +88,7 @@ impl ClusterNode {
             return;
         }
         let directory = self.directory();
-        let committed = try_aside(move || RecoveryPlan::commit(&directory, successor)).await;
+        let committed = try_offload(move || RecoveryPlan::commit(&directory, successor)).await;
         // If the commit or the restart is not possible now, the next handshake leads here again.
         match committed.unwrap_or_else(|error| Err(error.into())) {
             Ok(true) => _ = self.node().restart(),
@@ -128,7 +128,7 @@ impl ClusterNode {
 
     pub(super) fn report(&self) -> Report {
         let (engine, links) = (&self.replication.engine, self.transport.links());
-        let copies = engine.store().ids().map(|id| engine.copy_of(id));
+        let copies = engine.store().ids().map(|id| engine.replica_of(id));
         let partial = engine.is_partial().then(|| engine.group_standing());
         Report {
             node: self.own,
@@ -139,7 +139,7 @@ impl ClusterNode {
                 .map(|it| it.peer())
                 .collect(),
             replicas: copies
-                .map(|it| Claim::new(it.promised(), partial.unwrap_or(it.standing())))
+                .map(|it| Claim::new(it.voted_term(), partial.unwrap_or(it.standing())))
                 .collect(),
         }
     }
@@ -165,13 +165,13 @@ pub(in crate::running::cluster) async fn install(
     check_plan(plan, node)?;
     let (engine, log) = (&node.engine, node.engine.log());
     let own = own_id(log.id());
-    let actor = plan.topology.members[&own].actor;
+    let incarnation = plan.topology.members[&own].incarnation;
     Baseline::store(plan, engine)?;
-    engine.abandon_partial(actor);
+    engine.abandon_partial(incarnation);
     for partition in engine.store().ids() {
         match plan.keeps(own, partition.index()) {
-            true => engine.abandon_filling(partition, actor),
-            false => engine.reset_copy(partition),
+            true => engine.abandon_snapshot_transfer(partition, incarnation),
+            false => engine.reset_replica(partition),
         }
     }
     log.wait_until_synced(log.appended()).await;

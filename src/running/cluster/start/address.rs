@@ -4,10 +4,10 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
 use coterie_cluster::topology::Description;
-use coterie_config::{Config, doors};
+use coterie_config::{Config, listen};
 use coterie_executor::cluster;
 
-use super::{ClusterError, internal_bind, internal_doors};
+use super::{ClusterError, internal_addresses, internal_bind};
 
 /// Number of times that the names in `join` are looked up, a second apart, to choose among several addresses.
 const LOOKUPS_MAX: usize = 120;
@@ -18,12 +18,14 @@ pub(super) fn describe(config: &Config) -> Result<Description, ClusterError> {
     let has_secret = !config.cluster_secret.is_empty() || config.cluster_secret_file.is_some();
     if !has_secret && !member.internal.ip().is_loopback() {
         // Without a secret, only loopback addresses are of use.
-        let open = internal_doors(internal_bind(config), 0, has_secret).unwrap_or_default();
-        let mut open = open.iter().map(|door| door.address.ip());
+        let open = internal_addresses(internal_bind(config), 0, has_secret).unwrap_or_default();
+        let mut open = open
+            .iter()
+            .map(|listen_address| listen_address.address.ip());
         let local = open.find(IpAddr::is_loopback);
         member
             .internal
-            .set_ip(local.unwrap_or(doors::local(member.internal.ip())));
+            .set_ip(local.unwrap_or(listen::local(member.internal.ip())));
     }
     let bound = member.address.ip();
     member
@@ -45,7 +47,7 @@ fn announced_ip(bound: IpAddr, config: &Config, has_secret: bool) -> Result<IpAd
         // A single server, or a cluster on one machine, works nevertheless.
         Err(error) if !has_secret || !config.joins() => {
             tracing::warn!("announcing a loopback address: {error}");
-            Ok(doors::local(bound))
+            Ok(listen::local(bound))
         }
         found => found,
     }
@@ -71,7 +73,7 @@ fn own_ip(any: IpAddr, join: &[String]) -> Result<IpAddr, ClusterError> {
         match source_towards_nodes(any, nodes.into_iter().flatten().flatten()) {
             // Loopback is right only if no other node is elsewhere.
             Some(ip) if is_complete || !ip.is_loopback() => return Ok(ip),
-            _ if ips.is_empty() => return Ok(doors::local(any)),
+            _ if ips.is_empty() => return Ok(listen::local(any)),
             _ if is_complete || lookup == LOOKUPS_MAX => break,
             _ if lookup == 1 => {
                 tracing::info!("waiting for the names in 'join', to choose the address to announce")

@@ -397,7 +397,7 @@ impl Regions {
         };
         let (node, findings) = (process.node.clone(), self.findings.clone());
         let id = PartitionId(random_range(0..standby.world.partitions.len() as u16));
-        if one_in(2) && process.replication.holds(id) && node.engine.copy_of(id).is_in_step() {
+        if one_in(2) && process.replication.holds(id) && node.engine.replica_of(id).is_in_sync() {
             self.samples.take(&node, id);
         }
         if self.now() >= self.writes_until {

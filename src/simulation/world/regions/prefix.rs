@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coterie_consensus::Position;
 use coterie_executor::node::Node;
 use coterie_feeds::changes::mirror::{Mirror, contents};
 use coterie_feeds::changes::{Batch, Cursor, Item, Progress, Scope, Start, Subscription};
-use coterie_order::Position;
 use coterie_protocol::PartitionId;
 use coterie_store::linearizable::region::Access;
 

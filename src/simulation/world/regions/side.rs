@@ -104,7 +104,7 @@ impl Side {
         let world = &self.world;
         world.now > world.faults.over_at
             && world.machines.iter().all(|it| it.clients.is_empty())
-            && world.is_in_step()
+            && world.is_in_sync()
             && world.counts_all_peers()
     }
 

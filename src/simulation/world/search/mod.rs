@@ -101,7 +101,7 @@ impl World {
         self.consensus.make_eventually_consistent(DATABASE);
         self.heal()?;
         self.pass(1000)?;
-        assert!(self.running(0).node.engine.store().is_merging());
+        assert!(self.running(0).node.engine.store().has_eventual_databases());
         for _ in 0..1000 {
             self.disturb(Workload::steady(Layouts::Sharded));
             let (clients, machine) = (clients.clone(), self.any_machine());

@@ -23,7 +23,7 @@ impl LargeValue {
         let mut bytes = 0;
         if let Some(value) = entry.module() {
             bytes = value.encoded_bytes_max();
-        } else if entry.kind() == Kind::Stream && entry.shelves().is_none() {
+        } else if entry.kind() == Kind::Stream && entry.pages().is_none() {
             entry.for_each_element(|id, fields, _| bytes += id.len() + fields.len());
         }
         (bytes > REQUEST_BYTES_MIN).then(|| LargeValue {

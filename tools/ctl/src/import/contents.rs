@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 
 use coterie_commands::import::{
-    Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_aside,
+    Accepted, ImportError, Report, Snapshot, Source, begins_with_snapshot, load_offloaded,
 };
 use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::metadata::indexes::SearchMetadata;
@@ -165,7 +165,7 @@ impl Contents {
         let scratch = tempfile::tempdir_in(&reading.temp_dir).map_err(Failure::Scratch)?;
         let mut progress = Bytes(Progress::of("MiB replayed"), source.bytes());
         let mut show = |done| progress.show(done);
-        let (node, report) = load_aside(
+        let (node, report) = load_offloaded(
             source,
             (scratch.path(), reading.databases),
             reading.memory_bytes,

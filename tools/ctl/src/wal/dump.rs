@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use coterie_disk::wal::{LogOffset, Record, inspect};
 use coterie_engine::records::effect_text::{Text, print_effects};
 use coterie_engine::records::explain;
-use coterie_protocol::{Actor, Stamp};
+use coterie_protocol::{Incarnation, Stamp};
 
 use super::replay_start;
 use crate::Error;
@@ -69,11 +69,11 @@ fn print(record: &Record<'_>, limit: usize, output: &mut dyn Write) -> Result<()
     if !contents.summary.is_empty() {
         write!(output, " {}", contents.summary)?;
     }
-    let actor = contents.actor;
-    if actor != Actor::default() {
-        write!(output, " actor={actor}")?;
+    let incarnation = contents.incarnation;
+    if incarnation != Incarnation::default() {
+        write!(output, " actor={incarnation}")?;
     }
-    let first = (record.database, Stamp::new(record.version, actor));
+    let first = (record.database, Stamp::new(record.version, incarnation));
     print_effects(first, contents.effects, limit, output)?;
     writeln!(output)?;
     for section in &contents.sections {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::offload::try_aside;
-use coterie_base::supervision::lasting;
+use coterie_base::offload::try_offload;
+use coterie_base::supervision::supervised;
 use coterie_protocol::{ClusterId, Epoch, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -277,7 +277,7 @@ impl TopologyHandle {
             });
             let mut tasks = JoinSet::new();
             let (shared, tick) = (Arc::clone(&core), options.timing.heartbeat);
-            tasks.spawn(lasting("topology-steward", move || {
+            tasks.spawn(supervised("topology-steward", move || {
                 Steward::new(Arc::clone(&shared), tick).run()
             }));
             let running = Arc::new(Mutex::new(Running {
@@ -363,7 +363,7 @@ impl TopologyHandle {
         };
         let core = Arc::clone(&self.core);
         let orders = Arc::new(tokio::sync::Mutex::new(orders));
-        running.tasks.spawn(lasting("moves", move || {
+        running.tasks.spawn(supervised("moves", move || {
             let (core, plane) = (Arc::clone(&core), Arc::clone(&plane));
             let orders = Arc::clone(&orders);
             async move {
@@ -436,7 +436,7 @@ impl TopologyHandle {
         let Some(writer) = writer else {
             return;
         };
-        let closed = try_aside(|| writer.join());
+        let closed = try_offload(|| writer.join());
         if tokio::time::timeout(CLOSE, closed).await.is_err() {
             tracing::warn!("the topology's log was not closed in time");
         }
@@ -472,5 +472,5 @@ async fn save_known(directory: &Path, topology: &Topology) -> Result<(), StartEr
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    try_aside(work).await?
+    try_offload(work).await?
 }

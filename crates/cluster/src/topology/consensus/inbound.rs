@@ -69,15 +69,15 @@ async fn admit(core: &Core, request: JoinRequest) -> Result<Joined, JoinError> {
     let (node, address) = (request.node, request.description.address);
     tracing::info!(%node, %address, "admitted a node to the cluster");
     if let Some(member) = before.members.get(&node) {
-        // It is not known which versions the node assigned in its previous run. With a new actor,
+        // It is not known which versions the node assigned in its previous run. With a new incarnation,
         // none of them can be assigned again.
-        let from = member.actor;
-        propose(core, Change::RenewActor { node, from }).await?;
+        let from = member.incarnation;
+        propose(core, Change::RenewIncarnation { node, from }).await?;
     }
     let topology = core.published.current();
     match topology.members.get(&request.node) {
         Some(member) => Ok(Joined {
-            actor: member.actor,
+            incarnation: member.incarnation,
             topology: Topology::clone(&topology),
         }),
         None => Err(JoinError::Unavailable(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coterie_base::lock::{Mutex, place};
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use serde::{Deserialize, Serialize};
 
 use super::patience::Patience;
@@ -72,7 +72,7 @@ impl Snapshots {
     /// Writes a snapshot to disk, unless a newer one is there. Returns the one that is on disk afterwards.
     pub(super) async fn save(self: &Arc<Self>, image: Image) -> io::Result<Arc<Image>> {
         let this = Arc::clone(self);
-        try_aside(move || this.write(image)).await?
+        try_offload(move || this.write(image)).await?
     }
 
     fn write(&self, image: Image) -> io::Result<Arc<Image>> {

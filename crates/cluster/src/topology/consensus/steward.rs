@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_protocol::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode, ServerState};
@@ -214,6 +214,6 @@ impl Steward {
 /// large clusters.
 async fn plan(topology: &Arc<Topology>, down: BTreeSet<NodeId>) -> Option<Change> {
     let topology = Arc::clone(topology);
-    let moves = aside(move || topology.plan_with(&down)).await;
+    let moves = offload(move || topology.plan_with(&down)).await;
     (!moves.is_empty()).then_some(Change::Plan { moves })
 }

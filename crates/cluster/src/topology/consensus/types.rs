@@ -112,7 +112,7 @@ pub struct Report {
     /// No request of an epoch before this one is in flight on the node, or will be accepted.
     pub drained: Epoch,
     /// Partitions that the node has fetched, with the epoch at which their step began.
-    pub in_step: Vec<(PartitionId, Epoch)>,
+    pub in_sync: Vec<(PartitionId, Epoch)>,
 }
 
 /// A partition that a new replica should fetch.

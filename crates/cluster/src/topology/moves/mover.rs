@@ -15,7 +15,7 @@ type PlanInput = (Vec<(NodeId, String, u32, MemberState)>, usize, bool);
 #[derive(Default)]
 struct Reported {
     drained: Epoch,
-    in_step: BTreeSet<(PartitionId, Epoch)>,
+    in_sync: BTreeSet<(PartitionId, Epoch)>,
 }
 
 /// Decides which moves take their next step.
@@ -40,8 +40,8 @@ impl Mover {
         let known = self.reports.entry(from).or_default();
         let mut new = report.drained > known.drained;
         known.drained = known.drained.max(report.drained);
-        for step in report.in_step {
-            new |= known.in_step.insert(step);
+        for step in report.in_sync {
+            new |= known.in_sync.insert(step);
         }
         new
     }
@@ -51,7 +51,7 @@ impl Mover {
         self.reports
             .retain(|node, _| topology.members.contains_key(node));
         for reported in self.reports.values_mut() {
-            reported.in_step.retain(|&(partition, since)| {
+            reported.in_sync.retain(|&(partition, since)| {
                 let placement = topology.placements.get(partition.index());
                 let change = placement.and_then(|placement| placement.change.as_ref());
                 // Reports on an epoch that is not known here yet are kept.
@@ -103,11 +103,11 @@ impl Mover {
                 Step::Planned => {}
                 Step::WriteBothReadOld => {
                     under_way += 1;
-                    let in_step = |node| self.in_step(node, partition, change.since);
+                    let in_sync = |node| self.in_sync(node, partition, change.since);
                     if !joining.iter().copied().all(live) {
                         lost.push(stage);
                     } else if self.barrier(topology, placement, change, live)
-                        && joining.into_iter().all(in_step)
+                        && joining.into_iter().all(in_sync)
                     {
                         ready.push(stage);
                     }
@@ -199,7 +199,7 @@ impl Mover {
             let drained = |node: &NodeId| live(*node) && self.drained(*node) >= change.since;
             let from: Vec<NodeId> = placement.replicas.iter().copied().filter(drained).collect();
             for node in placement.joining(&counts) {
-                if live(node) && !self.in_step(node, partition, change.since) {
+                if live(node) && !self.in_sync(node, partition, change.since) {
                     fetches.entry(node).or_default().push(Fetch {
                         partition,
                         since: change.since,
@@ -219,9 +219,9 @@ impl Mover {
         reported.map_or(Epoch::default(), |reported| reported.drained)
     }
 
-    fn in_step(&self, node: NodeId, partition: PartitionId, since: Epoch) -> bool {
+    fn in_sync(&self, node: NodeId, partition: PartitionId, since: Epoch) -> bool {
         let reported = self.reports.get(&node);
-        reported.is_some_and(|reported| reported.in_step.contains(&(partition, since)))
+        reported.is_some_and(|reported| reported.in_sync.contains(&(partition, since)))
     }
 
     /// Whether no request of an epoch before the step can succeed any more: every live member has drained those epochs,

@@ -48,7 +48,7 @@ pub struct Participant {
     /// Fetches that the leader has ordered, but whose epoch this node has not reached yet.
     asked: BTreeMap<PartitionId, Fetch>,
     fetching: BTreeMap<(PartitionId, Epoch), AbortHandle>,
-    in_step: BTreeSet<(PartitionId, Epoch)>,
+    in_sync: BTreeSet<(PartitionId, Epoch)>,
     /// Partitions to delete, each once no request of an epoch before this one is in flight.
     leaving: BTreeMap<PartitionId, Epoch>,
     /// Whether the topology was confirmed, since the start, to be no older than the leader's.
@@ -79,7 +79,7 @@ impl Participant {
             draining: false,
             asked: BTreeMap::new(),
             fetching: BTreeMap::new(),
-            in_step: BTreeSet::new(),
+            in_sync: BTreeSet::new(),
             leaving: BTreeMap::new(),
             confirmed: false,
             news: true,
@@ -151,7 +151,7 @@ impl Participant {
             })
         };
         let topology = &self.topology;
-        self.in_step.retain(|step| current(topology, step));
+        self.in_sync.retain(|step| current(topology, step));
         self.fetching.retain(|step, task| {
             let goes_on = current(topology, step);
             if !goes_on {
@@ -199,7 +199,7 @@ impl Participant {
                 (change.step, change.since) == (Step::WriteBothReadOld, since)
                     && change.to.contains(&self.node)
             });
-            if self.in_step.contains(&step) {
+            if self.in_sync.contains(&step) {
                 self.news = true;
             } else if wanted && !self.fetching.contains_key(&step) {
                 let fetched = self.plane.synchronize(partition, since, from);
@@ -226,7 +226,7 @@ impl Participant {
                 match result {
                     Ok(summary) if current => {
                         tracing::debug!(%partition, keys = summary.keys, bytes = summary.bytes, "partition is in sync");
-                        self.in_step.insert((partition, since));
+                        self.in_sync.insert((partition, since));
                         self.news = true;
                     }
                     Ok(_) => {}
@@ -289,7 +289,7 @@ impl Participant {
         self.reporting = true;
         let report = self.reporter.report(Report {
             drained: self.drained,
-            in_step: self.in_step.iter().copied().collect(),
+            in_sync: self.in_sync.iter().copied().collect(),
         });
         self.tasks
             .spawn(async move { Event::Reported(report.await) });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_protocol::{Actor, ClusterId, DatabaseId, Epoch, NodeId, PartitionId};
+use coterie_protocol::{ClusterId, DatabaseId, Epoch, Incarnation, NodeId, PartitionId};
 use proptest::prelude::*;
 
 use super::{describe, node};
@@ -212,8 +212,8 @@ proptest! {
             for (a, b) in topology.placements.iter().zip(&next.placements) {
                 prop_assert!(intersect(a, b), "{:?}: {:?} and {:?}", event, a, b);
             }
-            let actors: BTreeSet<Actor> = next.members.values().map(|m| m.actor).collect();
-            prop_assert_eq!(actors.len(), next.members.len());
+            let incarnations: BTreeSet<Incarnation> = next.members.values().map(|m| m.incarnation).collect();
+            prop_assert_eq!(incarnations.len(), next.members.len());
             topology = next;
         }
         // Every move that can still be rolled back returns to the old replicas.

@@ -95,13 +95,13 @@ async fn nodes_join_one_after_the_other_while_changes_are_made() {
     }
     let topology = cluster.agreed().await;
     assert_eq!(topology.members.len(), 7);
-    let mut actors: Vec<u16> = topology
+    let mut incarnations: Vec<u16> = topology
         .members
         .values()
-        .map(|member| member.actor.0)
+        .map(|member| member.incarnation.0)
         .collect();
-    actors.sort();
-    assert_eq!(actors, (1..=7).collect::<Vec<_>>());
+    incarnations.sort();
+    assert_eq!(incarnations, (1..=7).collect::<Vec<_>>());
     Arc::into_inner(cluster).unwrap().shutdown().await;
 }
 

@@ -499,8 +499,8 @@ fn a_member_that_returns_at_any_step_of_its_replacement_takes_its_place_again() 
         (0..steps).for_each(|_| _ = world.migrate());
 
         world.down = [new].into();
-        let from = world.topology.members[&old].actor;
-        world.apply(Change::RenewActor { node: old, from });
+        let from = world.topology.members[&old].incarnation;
+        world.apply(Change::RenewIncarnation { node: old, from });
         world.end_moves();
         assert_eq!(world.heal(), Ok(()), "{layout:?}, {steps}");
         assert!(

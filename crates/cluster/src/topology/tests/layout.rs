@@ -70,9 +70,9 @@ impl World {
         for node in self.topology.members.keys().filter(|it| live(**it)) {
             let ordered = fetches.remove(node).unwrap_or_default();
             assert!(ordered.len() <= LIMIT);
-            let in_step = Vec::from_iter(ordered.first().map(|it| (it.partition, it.since)));
+            let in_sync = Vec::from_iter(ordered.first().map(|it| (it.partition, it.since)));
             let drained = self.topology.epoch;
-            has_news |= self.mover.report(*node, Report { drained, in_step });
+            has_news |= self.mover.report(*node, Report { drained, in_sync });
         }
         let next = self.mover.next(&self.topology, &live);
         has_news |= next.is_some();

@@ -1,8 +1,8 @@
 //! What a recovery keeps of each partition, and when one is needed.
 
+use coterie_consensus::{Position, ReplicaState, Standing, State, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{PartitionCopy, Position, Standing, State, Term};
-use coterie_protocol::{Actor, ClusterId, Epoch};
+use coterie_protocol::{ClusterId, Epoch, Incarnation};
 
 use super::{describe, node};
 use crate::topology::Remains::{Incomplete, Intact, Nothing, Stale};
@@ -10,18 +10,18 @@ use crate::topology::{
     Change, MemberState, Move, Placement, Policy, RecoveryPlan, Step, Survivors, Topology,
 };
 
-const TERM: Term = Term::ZERO.next(Actor(1));
+const TERM: Term = Term::ZERO.next(Incarnation(1));
 const SOUND: Standing = Standing {
     position: Position::new(TERM, LogOffset::new(1, 64)),
-    filling: None,
-    is_short: false,
+    snapshot_transfer: None,
+    may_have_lost_log: false,
 };
 const REBOOTED: Standing = Standing {
-    is_short: true,
+    may_have_lost_log: true,
     ..SOUND
 };
 const FILLING: Standing = Standing {
-    filling: Some(TERM.next(Actor(3))),
+    snapshot_transfer: Some(TERM.next(Incarnation(3))),
     ..SOUND
 };
 
@@ -61,7 +61,7 @@ fn survivors(all: &[(u8, Standing)]) -> Survivors {
 #[test]
 fn a_partition_stays_with_the_survivors_that_have_it() {
     let (copying, joint) = (Some(Step::WriteBothReadOld), Some(Step::WriteBothReadNew));
-    let mut repaired = PartitionCopy::restored(TERM, SOUND.position, State::InStep, false);
+    let mut repaired = ReplicaState::restored(TERM, SOUND.position, State::InSync, false);
     repaired.set_damaged();
     for (step, left, holders, remains, can_elect) in [
         (None, vec![(1, SOUND), (2, SOUND)], vec![1, 2], Intact, true),
@@ -136,9 +136,10 @@ fn a_partition_stays_with_the_survivors_that_have_it() {
 
 #[test]
 fn incomplete_replicas_can_elect_a_leader_after_a_recovery() {
-    let abandoned = |actor| {
-        let mut copy = PartitionCopy::restored(TERM, SOUND.position, State::Filling(TERM), false);
-        copy.abandon_filling(Actor(actor));
+    let abandoned = |incarnation| {
+        let mut copy =
+            ReplicaState::restored(TERM, SOUND.position, State::SnapshotTransfer(TERM), false);
+        copy.abandon_snapshot_transfer(Incarnation(incarnation));
         copy.standing()
     };
     let (first, second) = (abandoned(1), abandoned(2));

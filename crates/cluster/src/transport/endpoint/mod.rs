@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_protocol::NodeId;
 use coterie_protocol::internal::Capability;
 use serde::Serialize;
@@ -107,7 +107,7 @@ impl<Q, R: Send> Endpoint<Q, R> {
         };
         let decode =
             move || (self.decode_reply)(&body.slice_ref(body.strip_prefix(self.route.echo)?));
-        aside_if(self.has_large_reply, decode).await.ok_or(error)
+        offload_if(self.has_large_reply, decode).await.ok_or(error)
     }
 
     /// Calls a peer, for as long as the connection lasts.
@@ -143,9 +143,9 @@ impl<Q, R: Send> Endpoint<Q, R> {
     }
 }
 
-async fn aside_if<T: Send + 'static>(
+async fn offload_if<T: Send + 'static>(
     is_long: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    if is_long { aside(work).await } else { work() }
+    if is_long { offload(work).await } else { work() }
 }

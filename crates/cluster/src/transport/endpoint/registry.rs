@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coterie_base::lock::RwLock;
 use futures_util::future::BoxFuture;
 
-use super::{Endpoint, Route, aside_if};
+use super::{Endpoint, Route, offload_if};
 use crate::transport::{CallId, Inbound, Service};
 
 /// Size up to which a request is decoded on the thread of the links.
@@ -37,13 +37,13 @@ impl Endpoints {
         let serve = move |from: Arc<Inbound>, call, body: Bytes| {
             let (state, caller) = (state.upgrade(), from.clone());
             let reply = async move {
-                let request = aside_if(body.len() > INLINE_BYTES, move || {
+                let request = offload_if(body.len() > INLINE_BYTES, move || {
                     (endpoint.decode_request)(&body)
                 })
                 .await?;
                 let reply = handler(state?, caller, request).await?;
                 let encode = move || route.reply((endpoint.encode_reply)(&reply));
-                Some(aside_if(endpoint.has_large_reply, encode).await)
+                Some(offload_if(endpoint.has_large_reply, encode).await)
             };
             tokio::spawn(send(from, call, Box::pin(reply)));
         };

@@ -14,7 +14,7 @@ use coterie_executor::{CommandError, Control};
 use coterie_protocol::PartitionId;
 use tokio::sync::mpsc;
 
-use super::{Field, Outcome, aside, partition, reading, reply};
+use super::{Field, Outcome, offload, partition, reading, reply};
 use crate::acl;
 
 /// Size of a part. One is being fetched, one waits, and one is being filled.
@@ -79,7 +79,7 @@ pub fn base(call: &mut Control<'_, '_>) -> Outcome {
         false => usize::MAX,
     };
     drop(config);
-    let answer = aside(move || {
+    let answer = offload(move || {
         let refuse = &mut |_| Err(io::Error::other(TOO_LARGE));
         let whole = node.engine.base_in_parts(id, claim(&node)?, limit, refuse);
         Ok(offer(&node, &reading, whole.map_err(failed)?))

@@ -11,7 +11,7 @@ use coterie_protocol::remote::{self, Reply};
 use coterie_protocol::{DatabaseId, OwnedRequest, PartitionId};
 use coterie_store::Checksum;
 
-use super::{Answer, Field, NOT_LED, Outcome, aside, partition, reply, vouch};
+use super::{Answer, Field, NOT_LED, Outcome, offload, partition, reply, vouch};
 use crate::acl;
 
 /// How far ahead the time of a checksum is at first, in milliseconds.
@@ -34,7 +34,7 @@ pub fn digest(call: &mut Control<'_, '_>) -> Outcome {
             };
             return relayed.unwrap_or(Err(CommandError::line(NOT_LED)));
         }
-        aside(move || {
+        offload(move || {
             let walked = walk_ahead(|| node.now_ms(), |time_ms| sum_up(&node, id, time_ms));
             let (time_ms, Sum { keys, checksum, .. }) =
                 walked.map_err(|error| match shows_digest {

@@ -5,7 +5,7 @@ use coterie_executor::metadata::{history, last_backup};
 use coterie_executor::{CommandError, Control};
 use coterie_protocol::OwnedRequest;
 
-use super::{Field, Outcome, aside, number, reply};
+use super::{Field, Outcome, number, offload, reply};
 use crate::acl;
 
 pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
@@ -17,7 +17,7 @@ pub fn metadata(call: &mut Control<'_, '_>) -> Outcome {
     }
     let (node, since_ms) = (call.node.clone(), number(call, 2)?);
     let shows_users = may_run(call, ["ACL", "LIST"]);
-    let answer = aside(move || {
+    let answer = offload(move || {
         last_backup::note_running(&node);
         let mut history = history::flush(&node);
         history.trim(since_ms, usize::MAX);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::backup::UNFINISHED_RESTORE;
 use coterie_executor::admission::region::check_complete;
@@ -139,7 +139,7 @@ pub fn state(call: &mut Control<'_, '_>) -> Outcome {
     let node = call.node.clone();
     reply(
         call,
-        aside(move || {
+        offload(move || {
             let (store, log) = (node.engine.store(), node.engine.log());
             let led = led(&node);
             let key = UNFINISHED_RESTORE.as_bytes();
@@ -197,7 +197,7 @@ pub fn log(call: &mut Control<'_, '_>) -> Outcome {
     reading.need(&node, from);
     reply(
         call,
-        aside(move || {
+        offload(move || {
             let stretch = node.engine.stretch((from, until), &wanted);
             let stretch = stretch.map_err(CommandError::err)?;
             reading.need(&node, stretch.next);
@@ -228,7 +228,7 @@ pub fn headroom(call: &mut Control<'_, '_>) -> CommandResult {
 
 pub fn cursors(call: &mut Control<'_, '_>) -> Outcome {
     let node = call.node.clone();
-    let answer = aside(move || {
+    let answer = offload(move || {
         let numbers = node.engine.store().ids().flat_map(|id| {
             let (offset, position) = node.engine.cursor_of(id);
             let (term, end) = position.unwrap_or_default();
@@ -241,7 +241,7 @@ pub fn cursors(call: &mut Control<'_, '_>) -> Outcome {
 
 pub fn fingerprint(call: &mut Control<'_, '_>) -> Outcome {
     let (node, until) = (call.node.clone(), LogOffset::from_u64(number(call, 2)?));
-    let answer = aside(move || {
+    let answer = offload(move || {
         let hash = node.engine.fingerprint(until).map_err(CommandError::err)?;
         Ok(vec![("fingerprint", Field::Text(format!("{hash:032x}")))])
     });
@@ -256,7 +256,7 @@ pub fn cut(call: &mut Control<'_, '_>) -> Outcome {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let all = node.engine.store().ids().collect();
         let vouched = vouch(&node, all).await?;
-        let latest_ms = try_aside(move || latest_ms(&node)).await;
+        let latest_ms = try_offload(move || latest_ms(&node)).await;
         Ok(vec![
             ("time", Field::Number(time_ms)),
             ("end", Field::Number(vouched.end.to_u64())),
@@ -298,7 +298,7 @@ fn led(node: &Node) -> Vec<PartitionId> {
 
 /// Drops some partitions of a group unless they are `all`. Two cuts could split a transaction.
 fn all_or_none(node: &Node, partitions: Vec<PartitionId>, all: usize) -> Vec<PartitionId> {
-    let is_grouped = |id: &PartitionId| node.engine.store().promised(*id).0.is_grouped();
+    let is_grouped = |id: &PartitionId| node.engine.store().voted_term(*id).0.is_grouped();
     match partitions.len() < all && partitions.iter().any(is_grouped) {
         true => Vec::new(),
         false => partitions,
@@ -348,8 +348,8 @@ fn partition(call: &Control<'_, '_>) -> Result<PartitionId, CommandError> {
 }
 
 /// Does work that blocks on another thread.
-async fn aside(work: impl FnOnce() -> Answer + Send + 'static) -> Answer {
-    let done = try_aside(work).await;
+async fn offload(work: impl FnOnce() -> Answer + Send + 'static) -> Answer {
+    let done = try_offload(work).await;
     done.map_err(CommandError::err)?
 }
 

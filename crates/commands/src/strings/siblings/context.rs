@@ -52,13 +52,14 @@ impl Contexts {
 
 #[cfg(test)]
 mod tests {
-    use coterie_protocol::{Actor, Version};
+    use coterie_protocol::{Incarnation, Version};
 
     use super::*;
 
     #[test]
     fn a_context_is_valid_only_whole_and_for_its_key() {
-        let stamp = |number: usize| Stamp::new(Version(!(number as u64)), Actor(number as u16));
+        let stamp =
+            |number: usize| Stamp::new(Version(!(number as u64)), Incarnation(number as u16));
         let own = Contexts::of(1, DatabaseId(2), b"k");
         for count in [0, 1, 2, STAMPS_MAX, STAMPS_MAX + 1] {
             let text = own.encode((0..count).map(stamp)).into_bytes();

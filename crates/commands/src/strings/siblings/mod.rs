@@ -37,7 +37,7 @@ fn get(call: &mut Call<'_, '_>) -> CommandResult {
     let entry = string_of(call.transaction.get(call.database, call.request.arg(1)))?;
     let siblings = entry.map(Entry::siblings).unwrap_or_default();
     let bytes = siblings.iter().map(|(_, value)| value.len()).sum();
-    call.haste.allow_bytes(bytes)?;
+    call.offload_policy.allow_bytes(bytes)?;
     let context = contexts.encode(siblings.iter().map(|(stamp, _)| *stamp));
     call.reply.array(2);
     call.reply.bulk(context.as_bytes());
@@ -117,7 +117,7 @@ fn prepare(
         return Err(FUTURE);
     }
     let bytes = copied_bytes + Transaction::superseding_bytes(key, seen.len() + 1);
-    call.haste.allow_bytes(bytes)?;
+    call.offload_policy.allow_bytes(bytes)?;
     call.reserve_bytes(bytes + value_bytes)?;
     Ok((seen, here))
 }

@@ -1,6 +1,6 @@
 //! Writers, readers, the flusher and the preparer in many schedules: no mark is ahead of the disk, no wakeup is lost.
 
-use coterie_base::lock::schedule::{Flaw, preempt};
+use coterie_base::lock::schedule::{InjectedBug, preempt};
 use shuttle::future::block_on;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
@@ -160,10 +160,10 @@ fn lone_writer(scene: &Scene) {
 }
 
 #[test]
-fn planted_flaws_are_found() {
+fn injected_bugs_are_found() {
     let writers = |scene: &Scene| together(scene, write_acknowledged);
-    let failure = Scene::explore(Os, Some(Flaw::StoredWithoutSegment), writers).unwrap_err();
+    let failure = Scene::explore(Os, Some(InjectedBug::StoredWithoutSegment), writers).unwrap_err();
     assert!(failure.contains("not stored"), "{failure}");
-    let failure = Scene::explore(Os, Some(Flaw::WatchesTooLate), lone_writer).unwrap_err();
+    let failure = Scene::explore(Os, Some(InjectedBug::WatchesTooLate), lone_writer).unwrap_err();
     assert!(failure.contains("deadlock"), "{failure}");
 }

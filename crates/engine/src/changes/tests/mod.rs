@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use coterie_protocol::Actor;
-use coterie_store::Half;
+use coterie_protocol::Incarnation;
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::{Effect, Effects, Kind, StringEncoding, is_expiry};
 use tempfile::tempdir;
 
@@ -318,12 +318,17 @@ fn a_checkpoint_keeps_received_offsets_in_their_halves() {
     let (directory, offset) = (tempdir().unwrap(), LogOffset::new(1, 64));
     let engine = retaining(directory.path());
     // As after the replay of a key's state.
-    engine.note_received(Half::Merging, Actor::default(), LogOffset::ZERO);
-    engine.note_received(Half::Merging, Actor(2), offset);
+    engine.note_received(
+        ConsistencyMode::Eventual,
+        Incarnation::default(),
+        LogOffset::ZERO,
+    );
+    engine.note_received(ConsistencyMode::Eventual, Incarnation(2), offset);
     checkpoint(&engine);
     drop(engine);
     let engine = open(directory.path());
-    let received = [Half::Merging, Half::Ordered].map(|half| engine.received(half, Actor(2)));
+    let received = [ConsistencyMode::Eventual, ConsistencyMode::Linearizable]
+        .map(|mode| engine.received(mode, Incarnation(2)));
     assert_eq!(received, [offset, LogOffset::ZERO]);
 }
 

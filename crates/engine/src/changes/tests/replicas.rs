@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 
 use coterie_base::events::EventClasses;
-use coterie_order::Term;
+use coterie_consensus::Term;
 use coterie_protocol::Epoch;
 use coterie_store::PastChange;
 use coterie_store::effect::encode_expiry;
@@ -12,8 +12,8 @@ use super::*;
 use crate::records::payloads::LoggedChange;
 use crate::{Report, Role, StartBody, Wanted};
 
-pub(super) const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
-const SECOND: Term = FIRST.next_grouped(Actor(2));
+pub(super) const FIRST: Term = Term::ZERO.next_grouped(Incarnation(1));
+const SECOND: Term = FIRST.next_grouped(Incarnation(2));
 
 pub(super) fn at(term: Term, step: u32) -> Position {
     Position::new(term, LogOffset::new(1, 64 * step))
@@ -27,13 +27,13 @@ pub(super) fn encoded(key: &str) -> Vec<u8> {
 
 fn lead(engine: &Engine, term: Term) {
     for id in BOTH {
-        let (standing, _) = engine.promise(id, term).unwrap();
+        let (standing, _) = engine.vote_for(id, term).unwrap();
         engine.lead(id, term, standing.position, &[]).unwrap();
     }
 }
 
 fn join(engine: &Engine, id: PartitionId, term: Term, past: Vec<PastChange>) {
-    let after = engine.copy_of(id).position();
+    let after = engine.replica_of(id).position();
     let start = StartBody {
         term,
         after,
@@ -45,7 +45,7 @@ fn join(engine: &Engine, id: PartitionId, term: Term, past: Vec<PastChange>) {
 
 pub(super) fn follower(directory: &Path) -> Arc<Engine> {
     let engine = retaining(directory);
-    engine.set_ordered(false);
+    engine.begin_linearizable(false);
     BOTH.into_iter()
         .for_each(|id| join(&engine, id, FIRST, Vec::new()));
     engine
@@ -73,11 +73,11 @@ fn follow_effects(engine: &Engine, position: Position, key: &str, now_ms: u64, e
 
 #[test]
 fn a_history_goes_on_into_a_cluster_and_stays_valid_for_a_quiet_partition() {
-    let (directory, term) = (tempdir().unwrap(), Term::ZERO.next(Actor(1)));
+    let (directory, term) = (tempdir().unwrap(), Term::ZERO.next(Incarnation(1)));
     let engine = retaining(directory.path());
     let mut cursor = now(&engine);
     write(&engine, NOW_MS, &[put("a", b"", None)]);
-    engine.set_ordered(false);
+    engine.begin_linearizable(false);
     lead(&engine, term);
     engine
         .change_over(BOTH[0], term, [DatabaseId(1)].into_iter().collect())
@@ -85,7 +85,7 @@ fn a_history_goes_on_into_a_cluster_and_stays_valid_for_a_quiet_partition() {
     (0..2).for_each(|_| fill_segment(&engine));
     drop(engine);
     let engine = open(directory.path());
-    lead(&engine, term.next(Actor(1)));
+    lead(&engine, term.next(Incarnation(1)));
     assert_eq!(read(&engine, &mut cursor), "a, b, b, b, b, b, b");
     assert_eq!(cursor, now(&engine));
     (0..5).for_each(|_| fill_segment(&engine));
@@ -130,7 +130,7 @@ fn a_replica_that_caught_up_has_whole_transactions_and_no_abandoned_ones() {
             Ok(true)
         );
     }
-    assert!(engine.end_filling(BOTH[1], at(SECOND, 2)));
+    assert!(engine.end_snapshot_transfer(BOTH[1], at(SECOND, 2)));
     checkpoint(&engine);
     drop(engine);
     let engine = open(directory.path());
@@ -164,9 +164,9 @@ fn a_transaction_stays_whole_if_its_parts_come_with_separate_resyncs() {
         };
         for id in order.map(PartitionId) {
             if is_interrupted {
-                engine.promise(id, term).unwrap();
+                engine.vote_for(id, term).unwrap();
             } else {
-                engine.store.lock(id).change_copy(|copy| copy.miss());
+                engine.store.lock(id).change_replica(|copy| copy.miss());
             }
             begin(id, start);
         }
@@ -174,7 +174,7 @@ fn a_transaction_stays_whole_if_its_parts_come_with_separate_resyncs() {
         if is_interrupted {
             begin(BOTH[0], missed);
         } else {
-            assert!(engine.end_filling(BOTH[0], missed));
+            assert!(engine.end_snapshot_transfer(BOTH[0], missed));
         }
         assert_eq!(read(&engine, &mut cursor.clone()), "");
         replay(BOTH[1], missed, &encoded("a"));
@@ -194,10 +194,10 @@ fn a_transaction_stays_whole_if_the_reader_starts_while_the_replica_is_partial()
             assert_eq!(is_rewound, Ok(true));
         };
         for id in BOTH {
-            engine.store.lock(id).change_copy(|copy| copy.miss());
+            engine.store.lock(id).change_replica(|copy| copy.miss());
             begin(id);
         }
-        assert!(engine.end_filling(BOTH[0], start));
+        assert!(engine.end_snapshot_transfer(BOTH[0], start));
         if !restarts_later {
             begin(BOTH[1]);
         }
@@ -210,7 +210,7 @@ fn a_transaction_stays_whole_if_the_reader_starts_while_the_replica_is_partial()
         let effects = encoded("a");
         let change = LoggedChange::untimed(split, &effects);
         assert_eq!(engine.replay(BOTH[1], FIRST, &change), Ok(true));
-        assert!(engine.end_filling(BOTH[1], split));
+        assert!(engine.end_snapshot_transfer(BOTH[1], split));
         follow(&engine, at(FIRST, 3), "b", NOW_MS);
         assert_eq!(read(&engine, &mut cursor), "b+a, b");
     }
@@ -226,8 +226,8 @@ fn a_former_replica_serves_only_changes_that_lead_to_a_committed_position() {
     }
     engine.forget(BOTH[0], Epoch(1));
     for id in BOTH {
-        engine.begin_filling(id, SECOND).unwrap();
-        assert!(engine.end_filling(id, at(SECOND, 5)));
+        engine.begin_snapshot_transfer(id, SECOND).unwrap();
+        assert!(engine.end_snapshot_transfer(id, at(SECOND, 5)));
     }
     checkpoint(&engine);
     drop(engine);
@@ -245,7 +245,7 @@ fn a_partial_resync_that_starts_over_as_a_full_one_leaves_the_gap_to_other_repli
     for (term, takes_checkpoint) in [
         (SECOND, false),
         (SECOND, true),
-        (SECOND.next_grouped(Actor(1)), false),
+        (SECOND.next_grouped(Incarnation(1)), false),
     ] {
         let directory = tempdir().unwrap();
         let engine = follower(directory.path());
@@ -263,8 +263,8 @@ fn a_partial_resync_that_starts_over_as_a_full_one_leaves_the_gap_to_other_repli
             checkpoint(&engine);
         }
         for id in BOTH {
-            engine.begin_filling(id, term).unwrap();
-            assert!(engine.end_filling(id, at(term, 5)));
+            engine.begin_snapshot_transfer(id, term).unwrap();
+            assert!(engine.end_snapshot_transfer(id, at(term, 5)));
         }
         let check = |engine: Arc<Engine>| {
             let mut cursor = cursor;
@@ -301,7 +301,9 @@ fn a_replica_that_only_catches_up_discards_nothing() {
     };
     assert!(!discards(&|it| rewind(it, last)));
     assert!(discards(&|it| rewind(it, at(FIRST, 1))));
-    assert!(discards(&|it| it.begin_filling(id, SECOND).unwrap()));
+    assert!(discards(&|it| it
+        .begin_snapshot_transfer(id, SECOND)
+        .unwrap()));
     assert!(discards(&|it| it.forget(id, Epoch(1))));
 }
 
@@ -324,7 +326,7 @@ fn queued_expiries_of_discarded_data_are_neither_sent_nor_kept() {
         engine.store.lock(id).collect_due(100, NOW_MS + 10_000);
     }
     engine.forget(BOTH[0], Epoch(1));
-    lead(&engine, FIRST.next(Actor(2)));
+    lead(&engine, FIRST.next(Incarnation(2)));
     assert_eq!(reports.try_iter().count(), 0);
     engine.tell_departed();
     let departed = engine.store.departed();
@@ -344,7 +346,7 @@ fn no_key_expires_during_a_full_resync() {
     let reports = expect_expiries(&engine);
     let (id, position, later_ms) = (BOTH[0], at(SECOND, 2), NOW_MS + 10_000);
     engine.before_group_start(SECOND);
-    engine.begin_filling(id, SECOND).unwrap();
+    engine.begin_snapshot_transfer(id, SECOND).unwrap();
     // A live change advances the time beyond the deadline of `b`, which the leader may have prolonged.
     let logged = engine.follow(
         SECOND.leader(),
@@ -359,7 +361,7 @@ fn no_key_expires_during_a_full_resync() {
         reports.try_iter().count()
     };
     assert_eq!(expire(), 0);
-    assert!(engine.end_filling(id, position));
+    assert!(engine.end_snapshot_transfer(id, position));
     assert_eq!(expire(), 1);
 }
 
@@ -380,7 +382,7 @@ fn a_follower_keeps_the_leaders_time_and_logs_open_expiries_once_it_leads() {
     let engine = open(directory.path());
     let mut cursor = now(&engine);
     ExpiryCycle::default().step(&engine, 100, NOW_MS + 10);
-    lead(&engine, FIRST.next(Actor(2)));
+    lead(&engine, FIRST.next(Incarnation(2)));
     ExpiryCycle::default().step(&engine, 100, NOW_MS + 10);
     assert_eq!(read(&engine, &mut cursor), "expired b");
 }
@@ -389,7 +391,7 @@ fn a_follower_keeps_the_leaders_time_and_logs_open_expiries_once_it_leads() {
 fn logged_expiries_leave_followers_with_the_versions_of_their_leader() {
     let (one, other) = (tempdir().unwrap(), tempdir().unwrap());
     let (leader, follower) = (retaining(one.path()), follower(other.path()));
-    leader.set_ordered(false);
+    leader.begin_linearizable(false);
     lead(&leader, FIRST);
     let range = ChangeRange {
         partition: BOTH[0],

@@ -1,6 +1,6 @@
 //! Transactions of a follower whose partitions are resynchronized one by one, in generated orders.
 
-use coterie_order::PartitionCopy;
+use coterie_consensus::ReplicaState;
 use proptest::prelude::*;
 
 use super::batches::record_of;
@@ -65,7 +65,7 @@ impl Follower {
     }
 
     fn is_in_sync(&self, id: PartitionId) -> bool {
-        self.engine.copy_of(id).is_in_step()
+        self.engine.replica_of(id).is_in_sync()
     }
 
     fn take(&mut self, step: &Step) {
@@ -73,13 +73,16 @@ impl Follower {
             Step::Write(ref keys) => self.write(keys),
             Step::Disconnect => {
                 for id in BOTH {
-                    self.engine.store.lock(id).change_copy(PartitionCopy::miss);
+                    self.engine
+                        .store
+                        .lock(id)
+                        .change_replica(ReplicaState::miss);
                 }
             }
             Step::Rewind(id) => self.rewind(id),
             Step::ReplayOne(id) => _ = self.replay(id),
             Step::Finish(id) => self.finish(id),
-            Step::StartOverInFull(id) if self.engine.begin_filling(id, FIRST).is_ok() => {
+            Step::StartOverInFull(id) if self.engine.begin_snapshot_transfer(id, FIRST).is_ok() => {
                 (self.reached[id.index()], self.is_replaying[id.index()]) = (None, false);
                 self.had_full_resync = true;
             }
@@ -126,7 +129,7 @@ impl Follower {
         let was_replaying = std::mem::take(&mut self.is_replaying[id.index()]);
         if was_replaying || self.reached[id.index()].is_none() {
             let last = self.positions(id).last().unwrap();
-            assert!(self.engine.end_filling(id, last));
+            assert!(self.engine.end_snapshot_transfer(id, last));
             self.reached[id.index()] = Some(last);
         }
     }

@@ -8,7 +8,7 @@ use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, PartitionGuard};
 
 use super::{BLOCK_BYTES, Interruption, Walk, encode_whole, forget};
-use crate::checkpoint::blocks::{begin_shelves, encode_entry, encode_part};
+use crate::checkpoint::blocks::{begin_pages, encode_entry, encode_part};
 use crate::spool::{Spool, can_spool};
 use crate::transaction::long_commands::Needs;
 
@@ -18,7 +18,7 @@ struct Key<'k> {
     database: DatabaseId,
     name: &'k [u8],
     about: (Version, u32),
-    has_cold_shelves: bool,
+    has_cold_pages: bool,
 }
 
 impl<'k> Key<'k> {
@@ -27,7 +27,7 @@ impl<'k> Key<'k> {
             database,
             name,
             about: (entry.version(), entry.access()),
-            has_cold_shelves: entry.has_cold_shelves(),
+            has_cold_pages: entry.has_cold_pages(),
         }
     }
 }
@@ -140,7 +140,7 @@ impl<'a> Walk<'a, '_> {
             let partition = self.lock()?;
             self.begin_block(&partition, key.database);
         }
-        let has_more = match key.has_cold_shelves {
+        let has_more = match key.has_cold_pages {
             // Its last part may be an address, which does not set the key's version.
             true => encode_entry(key.about, &mut self.block, read),
             false => encode_part(key.about, &mut self.block, read),
@@ -159,7 +159,7 @@ impl<'a> Walk<'a, '_> {
         Ok(written)
     }
 
-    /// In a checkpoint, writes the addresses of the next cold shelves or chunks. A backup gets their contents instead.
+    /// In a checkpoint, writes the addresses of the next cold pages or chunks. A backup gets their contents instead.
     fn write_addresses(
         &mut self,
         key: Key<'_>,
@@ -173,7 +173,7 @@ impl<'a> Walk<'a, '_> {
             if !std::mem::replace(&mut is_begun, true) || self.block.len() > BLOCK_BYTES.get() {
                 self.write_block()?;
                 self.pause()?;
-                begin_shelves(key.database, &mut self.block);
+                begin_pages(key.database, &mut self.block);
             }
             if let Some(manifest) = self.stubs.manifest.as_mut().filter(|_| !cold.is_lost()) {
                 manifest.add(cold.address());

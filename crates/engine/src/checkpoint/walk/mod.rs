@@ -13,9 +13,11 @@ use coterie_base::test_hooks::Limit;
 use coterie_disk::wal::checkpoint::{CheckpointError as FileError, CheckpointWriter};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::value::module::Derived;
-use coterie_store::{Entry, Gone, Half, Partition, PartitionGuard, Walker};
+use coterie_store::{ConsistencyMode, Entry, Gone, Partition, PartitionGuard, Walker};
 
-use super::blocks::{self, HEADER_BYTES, encode_entry, encode_marks, encode_modes, encode_ordered};
+use super::blocks::{
+    self, HEADER_BYTES, encode_entry, encode_linearizable, encode_marks, encode_modes,
+};
 use super::cold::Stubs;
 use super::manifest::Manifest;
 use crate::{Engine, Modes};
@@ -52,7 +54,7 @@ struct Walk<'a, 'r> {
     partition: PartitionId,
     walker: Walker,
     /// The half that is written.
-    half: Half,
+    mode: ConsistencyMode,
     writer: &'a mut dyn Sink,
     rest: &'r mut dyn FnMut(),
     /// Number of database swaps when the walk began.
@@ -99,7 +101,7 @@ pub(super) fn write_listing(
         engine,
         partition: id,
         walker,
-        half: Half::Ordered,
+        mode: ConsistencyMode::Linearizable,
         writer,
         rest,
         swaps: 0,
@@ -117,8 +119,8 @@ pub(super) fn write_listing(
     };
     let mut partition = engine.store.lock(id);
     let mut garbage = Vec::new();
-    for half in partition.halves() {
-        partition.show(half);
+    for mode in partition.consistency_modes() {
+        partition.show(mode);
         partition.set_walking(walker, false);
         // After a crash, nothing else would name the expired keys that the walk has missed.
         if engine.has_room_for_expiries() {
@@ -139,20 +141,20 @@ impl<'a> Walk<'a, '_> {
         self.block.clear();
         self.stubs.clear();
         self.gone.clear();
-        self.half = Half::Ordered;
+        self.mode = ConsistencyMode::Linearizable;
         let mut partition = self.engine.store.lock(self.partition);
-        for half in partition.halves() {
-            partition.show(half);
+        for mode in partition.consistency_modes() {
+            partition.show(mode);
             partition.set_walking(self.walker, true);
         }
         let latest = partition.version();
-        partition.show(Half::Ordered);
+        partition.show(ConsistencyMode::Linearizable);
         partition.keep_renamed(self.walker);
         self.swaps = partition.swaps();
         let (start, databases) = (partition.version(), partition.databases());
         let (mut copy, mut modes) = (Vec::new(), Vec::new());
-        if let Some(known) = partition.copy() {
-            encode_ordered(known, &mut copy);
+        if let Some(known) = partition.replica() {
+            encode_linearizable(known, &mut copy);
         }
         // A backup has no manifest, and no use for offsets of this log.
         if self.engine.keeps_changes()
@@ -190,7 +192,7 @@ impl<'a> Walk<'a, '_> {
             encode_modes(&known, latest, &mut modes);
         }
         // It also says what is not taken in any more of databases that have merged before.
-        let has_second = merges || !copy.is_empty() && partition.halves().count() > 1;
+        let has_second = merges || !copy.is_empty() && partition.consistency_modes().count() > 1;
         drop(partition);
         self.writer.begin(self.partition, start, is_begun)?;
         // Before all keys: it must not change what is known of them.
@@ -202,7 +204,7 @@ impl<'a> Walk<'a, '_> {
             self.write_database(database)?;
         }
         if has_second {
-            self.half = Half::Merging;
+            self.mode = ConsistencyMode::Eventual;
             let partition = self.lock()?;
             encode_marks(&partition, &mut self.block);
             let databases = partition.databases();
@@ -211,7 +213,7 @@ impl<'a> Walk<'a, '_> {
             for database in databases {
                 self.write_database(database)?;
             }
-            self.half = Half::Ordered;
+            self.mode = ConsistencyMode::Linearizable;
         }
         self.write_gone()?;
         self.write_requests(start)
@@ -231,7 +233,7 @@ impl<'a> Walk<'a, '_> {
         if partition.swaps() != self.swaps {
             return Err(Interruption::Swapped);
         }
-        partition.show(self.half);
+        partition.show(self.mode);
         for gone in partition.take_gone(self.walker) {
             let name = (gone.database, gone.key.to_vec());
             self.gone.insert(name, gone);
@@ -261,7 +263,7 @@ impl<'a> Walk<'a, '_> {
         while let Some((database, entry)) = self.stubs.read()? {
             let partition = self.lock()?;
             self.begin_block(&partition, database);
-            if partition.is_replicated() {
+            if partition.is_eventually_consistent() {
                 encode_whole(
                     &partition,
                     (database, &entry, true),
@@ -307,7 +309,7 @@ impl<'a> Walk<'a, '_> {
             }
             entries >= SLICE_ENTRIES.get() || block.len() + stubs.block.len() > BLOCK_BYTES.get()
         };
-        let next = if partition.is_replicated() {
+        let next = if partition.is_eventually_consistent() {
             let slice = (SLICE_ENTRIES.get(), BLOCK_BYTES.get());
             partition.scan_known(database, from, slice, |entry, is_live| {
                 encode(entry, is_live);
@@ -389,7 +391,7 @@ fn encode_whole(
 ) {
     let about = (entry.version(), entry.access());
     encode_entry(about, block, |block| {
-        if partition.is_replicated() {
+        if partition.is_eventually_consistent() {
             partition.encode_entry(database, entry, is_live, block);
         } else {
             entry.encode_as(entry.key(), true, block);

@@ -7,7 +7,7 @@ pub(crate) mod siblings;
 pub(crate) mod world;
 
 use coterie_base::test_hooks::unit_tests::quick_or_full;
-use coterie_protocol::{Actor, Epoch};
+use coterie_protocol::{Epoch, Incarnation};
 use coterie_store::Kind;
 use proptest::prelude::*;
 
@@ -81,14 +81,16 @@ fn a_standalone_directory_becomes_a_replica() {
         now_ms: START_MS,
     };
     let node = &mut world.nodes[0];
-    node.engine.store().set_replicated(None);
+    node.engine.store().set_eventually_consistent(None);
     for key in 0..KEYS {
         node.run(&Command::Set(key, 10, Some(50)), START_MS);
         node.run(&Command::HashSet(key + KEYS, vec![0, 1]), START_MS);
     }
     let before = node.snapshot(START_MS).seen;
     assert_eq!(before.len(), usize::from(KEYS) * 2);
-    node.engine.store().set_replicated(Some(Actor(1)));
+    node.engine
+        .store()
+        .set_eventually_consistent(Some(Incarnation(1)));
     node.run(&Command::HashDelete(KEYS, 0), START_MS);
     node.run(&Command::Delete(0), START_MS);
     let after = node.snapshot(START_MS);

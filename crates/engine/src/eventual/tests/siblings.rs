@@ -88,8 +88,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn node(actor: u16) -> Node {
-    let node = Node::new(actor);
+fn node(incarnation: u16) -> Node {
+    let node = Node::new(incarnation);
     node.engine.set_sibling_databases(Databases::first(1));
     node
 }
@@ -186,7 +186,7 @@ impl<'c> Case<'c> {
         let (source, mut state) = (self.nodes[from].engine.store(), Vec::new());
         let id = source.partition_of(self.key);
         source
-            .lock_merging(id)
+            .lock_eventual(id)
             .encode_state(DATABASE, self.key, &mut state);
         wait_for_room(&self.nodes[at].engine, state.len() + 100);
         at_once(self.nodes[at].engine.merge_loaded(id, &state)).unwrap();
@@ -201,7 +201,7 @@ impl<'c> Case<'c> {
         for (at, model) in self.models.iter().enumerate() {
             let (engine, horizon) = (&self.nodes[at].engine, Version::new(self.now_ms, 0));
             let id = engine.store().partition_of(self.key);
-            engine.tidy(id, |partition| partition.set_stable_horizon(horizon));
+            engine.tidy(id, |partition| partition.set_gc_watermark(horizon));
             assert_eq!(self.read(at).1, model.values);
         }
     }
@@ -286,7 +286,7 @@ fn an_eviction_leaves_no_tombstone_for_each_value() {
     let (store, mut state) = (engine.store(), Vec::new());
     let id = store.partition_of(b"k");
     store
-        .lock_merging(id)
+        .lock_eventual(id)
         .encode_state(DATABASE, b"k", &mut state);
     assert!((1..100).contains(&state.len()), "{}", state.len());
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coterie_disk::wal::LogOffset;
-use coterie_protocol::{Actor, DatabaseId, Version};
+use coterie_protocol::{DatabaseId, Incarnation, Version};
 use coterie_store::contents::Contents;
 use coterie_store::effect::{Effect, StringEncoding};
-use coterie_store::{BUCKETS, Half, Kind, Score, StreamId};
+use coterie_store::{BUCKETS, ConsistencyMode, Kind, Score, StreamId};
 use futures_util::FutureExt;
 use proptest::prelude::*;
 
@@ -131,7 +131,7 @@ impl Command {
 pub(crate) struct Node {
     directory: tempfile::TempDir,
     pub engine: Arc<Engine>,
-    actor: Actor,
+    incarnation: Incarnation,
     /// Offset up to which its log was sent.
     pub sent: LogOffset,
     cycle: ExpiryCycle,
@@ -149,16 +149,16 @@ pub(crate) struct Snapshot {
 }
 
 impl Node {
-    pub fn new(actor: u16) -> Self {
+    pub fn new(incarnation: u16) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let engine = open(directory.path());
-        let actor = Actor(actor);
-        engine.store().set_replicated(Some(actor));
+        let incarnation = Incarnation(incarnation);
+        engine.store().set_eventually_consistent(Some(incarnation));
         let sent = engine.log().appended();
         Node {
             directory,
             engine,
-            actor,
+            incarnation,
             sent,
             cycle: ExpiryCycle::default(),
             settled: false,
@@ -171,7 +171,9 @@ impl Node {
         let empty = tempfile::tempdir().expect("a directory");
         drop(std::mem::replace(&mut self.engine, open(empty.path())));
         self.engine = open(self.directory.path());
-        self.engine.store().set_replicated(Some(self.actor));
+        self.engine
+            .store()
+            .set_eventually_consistent(Some(self.incarnation));
     }
 
     pub fn snapshot(&self, now_ms: u64) -> Snapshot {
@@ -266,7 +268,7 @@ impl Node {
                 let (_, effects) = effects_of(record.kind, record.payload).expect("effects");
                 wait_for_room(&other.engine, effects.len() + 100);
                 let received = other.engine.receive(
-                    self.actor,
+                    self.incarnation,
                     record.end(),
                     record.version,
                     record.partition,
@@ -280,13 +282,13 @@ impl Node {
         self.sent = end.expect("records");
         other
             .engine
-            .note_received(Half::Merging, self.actor, self.sent);
+            .note_received(ConsistencyMode::Eventual, self.incarnation, self.sent);
     }
 
     pub(crate) fn transfer_from(&self, other: &Node) {
         for id in other.engine.store().ids() {
             let (mut keys, mut state) = (Vec::new(), Vec::new());
-            let partition = other.engine.store().lock_merging(id);
+            let partition = other.engine.store().lock_eventual(id);
             for (database, floor) in partition.floors() {
                 coterie_store::effect::encode_database(database, &mut state);
                 coterie_store::effect::encode_stamp(floor, &mut state);
@@ -497,7 +499,7 @@ impl World {
                     let versions = self
                         .nodes
                         .iter()
-                        .map(|node| node.engine.store().lock_merging(id).version());
+                        .map(|node| node.engine.store().lock_eventual(id).version());
                     let horizon = versions.max().unwrap_or(Version::ZERO);
                     let horizon = horizon.max(Version::new(now_ms, 0));
                     // All have agreed, but not all may have been told.
@@ -505,13 +507,13 @@ impl World {
                     for (_, node) in self.nodes.iter_mut().enumerate().filter(told) {
                         node.engine
                             .store()
-                            .lock_merging(id)
-                            .set_stable_horizon(horizon);
+                            .lock_eventual(id)
+                            .set_gc_watermark(horizon);
                     }
                     for node in &mut self.nodes {
                         node.engine
                             .store()
-                            .lock_merging(id)
+                            .lock_eventual(id)
                             .clock()
                             .observe(horizon);
                         node.settled = true;
@@ -536,23 +538,24 @@ impl World {
             }
             Step::Restart(node) => {
                 self.exchange();
-                let from = self.nodes[1 - node].actor;
+                let from = self.nodes[1 - node].incarnation;
                 let others = self.nodes[1 - node].snapshot(now_ms);
                 let node = &mut self.nodes[*node];
                 let clocks: Vec<_> = (node.engine.store().ids())
-                    .map(|id| (id, node.engine.store().lock_merging(id).version()))
+                    .map(|id| (id, node.engine.store().lock_eventual(id).version()))
                     .collect();
                 let (mut before, mark) = (
                     node.snapshot(now_ms),
-                    node.engine.received(Half::Merging, from),
+                    node.engine.received(ConsistencyMode::Eventual, from),
                 );
                 node.restart();
-                node.engine.note_received(Half::Merging, from, mark);
+                node.engine
+                    .note_received(ConsistencyMode::Eventual, from, mark);
                 // Horizons are in the past by every clock.
                 for (id, version) in clocks {
                     node.engine
                         .store()
-                        .lock_merging(id)
+                        .lock_eventual(id)
                         .clock()
                         .observe(version);
                 }

@@ -15,7 +15,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::access::LfuSettings;
 use coterie_store::effect::Effect;
 use coterie_store::linearizable::region::Access;
-use coterie_store::{Entry, Half, Keyspace, PartitionGuard};
+use coterie_store::{ConsistencyMode, Entry, Keyspace, PartitionGuard};
 
 use self::weights::{Table, Weights};
 use crate::{Beside, Engine, Moment, Scope};
@@ -294,7 +294,7 @@ impl Engine {
                 let Some(mut partition) = lock(self, candidate.partition) else {
                     continue;
                 };
-                partition.show(partition.half_of(candidate.database));
+                partition.show(partition.mode_of(candidate.database));
                 let entry = partition.find(candidate.database, &candidate.key, 0);
                 // The key may have been used since it was sampled.
                 if entry
@@ -319,7 +319,7 @@ impl Engine {
     ) -> Option<()> {
         let table = weights.draw(moment.now_ms)?;
         let mut partition = lock(self, table.partition)?;
-        partition.show(partition.half_of(table.database));
+        partition.show(partition.mode_of(table.database));
         let keyspace = (partition.keyspace(table.database))
             .filter(|it| self.may_evict(&partition) && policy.keys_in(it) > table.keys / 2)?;
         keyspace.sample(rand::random(), samples, policy.volatile_only(), |entry| {
@@ -347,12 +347,12 @@ impl Engine {
         let mut locked = 0;
         for mut guard in self.store.ids().filter_map(|id| lock(self, id)) {
             locked += 1;
-            for half in guard.halves() {
-                guard.show(half);
+            for mode in guard.consistency_modes() {
+                guard.show(mode);
                 if !self.may_evict(&guard) {
                     continue;
                 }
-                for database in guard.databases().filter(|it| guard.half_of(*it) == half) {
+                for database in guard.databases().filter(|it| guard.mode_of(*it) == mode) {
                     let keys = guard.keyspace(database).map_or(0, |it| policy.keys_in(it));
                     weights.add(Table {
                         partition: guard.id(),
@@ -367,10 +367,12 @@ impl Engine {
 
     /// Returns whether this node chooses the keys to evict in the half that is shown.
     fn may_evict(&self, partition: &PartitionGuard<'_>) -> bool {
-        match partition.half() {
+        match partition.mode() {
             _ if partition.region().access() != Access::Open => false,
-            Half::Ordered => partition.is_led(),
-            Half::Merging => self.eviction.leads(partition.id()) && partition.closed().is_empty(),
+            ConsistencyMode::Linearizable => partition.is_led(),
+            ConsistencyMode::Eventual => {
+                self.eviction.leads(partition.id()) && partition.closed().is_empty()
+            }
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Position, Term};
-use coterie_protocol::{Actor, DatabaseId};
+use coterie_protocol::{DatabaseId, Incarnation};
 use coterie_store::Known;
 use coterie_store::effect::{Effect, Kind, OperationId, OperationKind};
 
@@ -14,19 +14,19 @@ use crate::eventual::tests::world::{Command, make};
 use crate::{Engine, Scope, StartBody};
 
 const KEY: &[u8] = b"key";
-const LEADER: Actor = Actor(1);
+const LEADER: Incarnation = Incarnation(1);
 const TERM: Term = Term::ZERO.next(LEADER);
 
-fn replica(directory: &Path, actor: Actor) -> Arc<Engine> {
+fn replica(directory: &Path, incarnation: Incarnation) -> Arc<Engine> {
     let engine = open(directory);
-    engine.store().set_actor(actor);
-    engine.set_ordered(false);
+    engine.store().set_incarnation(incarnation);
+    engine.begin_linearizable(false);
     engine
 }
 
 fn request(origin: u16, number: u64) -> OperationId {
     OperationId {
-        origin: Actor(origin),
+        origin: Incarnation(origin),
         number,
     }
 }
@@ -34,7 +34,7 @@ fn request(origin: u16, number: u64) -> OperationId {
 /// Leads, and executes one request of an origin, then so many of another that the first is forgotten.
 fn execute_requests(leader: &Engine) {
     let partition = leader.store().partition_of(KEY);
-    leader.promise(partition, TERM).unwrap();
+    leader.vote_for(partition, TERM).unwrap();
     leader.lead(partition, TERM, Position::ZERO, &[]).unwrap();
     // Long keys fill the table for good, unlike long replies.
     let (key, mut payload) = (format!("{{key}}{}", "k".repeat(48_000)), Vec::new());
@@ -57,17 +57,17 @@ fn execute_requests(leader: &Engine) {
 }
 
 #[test]
-fn a_new_actor_does_not_lead_in_a_term_of_the_old_one() {
+fn a_new_incarnation_does_not_lead_in_a_term_of_the_old_one() {
     let directory = tempfile::tempdir().unwrap();
     let engine = replica(directory.path(), LEADER);
     let partition = engine.store().partition_of(KEY);
     let lead = |term| {
-        engine.promise(partition, term).unwrap();
-        engine.store().set_actor(Actor(4));
+        engine.vote_for(partition, term).unwrap();
+        engine.store().set_incarnation(Incarnation(4));
         engine.lead(partition, term, Position::ZERO, &[])
     };
     assert!(lead(TERM).is_none());
-    assert!(lead(TERM.next(Actor(4))).is_some());
+    assert!(lead(TERM.next(Incarnation(4))).is_some());
 }
 
 fn expect_requests(engine: &Engine) {
@@ -96,24 +96,24 @@ fn a_checkpoint_knows_which_requests_were_executed() {
 fn a_filled_copy_knows_which_requests_were_executed() {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let leader = replica(directories[0].path(), LEADER);
-    let copy = replica(directories[1].path(), Actor(2));
+    let copy = replica(directories[1].path(), Incarnation(2));
     execute_requests(&leader);
     let partition = leader.store().partition_of(KEY);
     let last = (DatabaseId(super::DATABASES - 1), 0);
-    let piece = leader.next_piece(partition, TERM, last).unwrap();
-    let requests = piece.operations.unwrap();
-    copy.begin_filling(partition, TERM).unwrap();
+    let chunk = leader.next_chunk(partition, TERM, last).unwrap();
+    let requests = chunk.operations.unwrap();
+    copy.begin_snapshot_transfer(partition, TERM).unwrap();
     wait_for_room(&copy, requests.len());
-    let change = (piece.version, partition, DatabaseId::DEFAULT);
+    let change = (chunk.version, partition, DatabaseId::DEFAULT);
     copy.follow(
         LEADER,
-        (piece.position.end, LogOffset::ZERO),
+        (chunk.position.end, LogOffset::ZERO),
         change,
         &requests,
         Some((TERM, &|_| true)),
     )
     .unwrap();
-    assert!(copy.end_filling(partition, piece.position));
+    assert!(copy.end_snapshot_transfer(partition, chunk.position));
     expect_requests(&copy);
     drop(copy);
     expect_requests(&open(directories[1].path()));
@@ -122,10 +122,10 @@ fn a_filled_copy_knows_which_requests_were_executed() {
 #[test]
 fn a_start_that_is_sent_again_leaves_a_copy_short() {
     let directory = tempfile::tempdir().unwrap();
-    drop(replica(directory.path(), Actor(2)));
+    drop(replica(directory.path(), Incarnation(2)));
     std::fs::write(directory.path().join("BOOT"), "another\n").unwrap();
     std::fs::remove_file(directory.path().join("REACHED")).unwrap();
-    let copy = replica(directory.path(), Actor(2));
+    let copy = replica(directory.path(), Incarnation(2));
     let partition = copy.store().partition_of(KEY);
     let start = StartBody {
         term: TERM,
@@ -136,9 +136,9 @@ fn a_start_that_is_sent_again_leaves_a_copy_short() {
     copy.join_term(partition, &start, LogOffset::new(1, 800))
         .unwrap();
     copy.caught_up(partition, TERM.next(LEADER));
-    assert!(copy.copy_of(partition).is_short());
+    assert!(copy.replica_of(partition).may_have_lost_log());
     copy.caught_up(partition, TERM);
-    assert!(!copy.copy_of(partition).is_short());
+    assert!(!copy.replica_of(partition).may_have_lost_log());
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn a_long_list_needs_a_long_command_only_after_an_interruption() {
     let directory = tempfile::tempdir().unwrap();
     let leader = replica(directory.path(), LEADER);
     let (id, from) = (leader.store().partition_of(KEY), (DatabaseId::DEFAULT, 0));
-    leader.promise(id, TERM).unwrap();
+    leader.vote_for(id, TERM).unwrap();
     leader.lead(id, TERM, Position::ZERO, &[]).unwrap();
     for name in 1..=300u128 {
         let effect = Effect::ElementSet {
@@ -159,11 +159,11 @@ fn a_long_list_needs_a_long_command_only_after_an_interruption() {
         let version = guard.version().successor();
         guard.apply(from.0, &effect, version, &leader.access_at(START_MS));
     }
-    assert!(leader.next_short_piece(id, TERM, from).is_ok());
-    let from_snapshot = leader.next_piece(id, TERM, from).unwrap().block;
+    assert!(leader.next_short_chunk(id, TERM, from).is_ok());
+    let from_snapshot = leader.next_chunk(id, TERM, from).unwrap().block;
     leader.interruptions.add(KEY);
-    assert!(leader.next_piece(id, TERM, from).unwrap().block == from_snapshot);
-    assert!(leader.next_short_piece(id, TERM, from).is_err());
-    let (piece, deferred) = leader.next_long_piece(id, TERM, from)().unwrap();
-    assert!(piece.block.len() < 8000 && !deferred.is_empty());
+    assert!(leader.next_chunk(id, TERM, from).unwrap().block == from_snapshot);
+    assert!(leader.next_short_chunk(id, TERM, from).is_err());
+    let (chunk, deferred) = leader.next_long_chunk(id, TERM, from)().unwrap();
+    assert!(chunk.block.len() < 8000 && !deferred.is_empty());
 }

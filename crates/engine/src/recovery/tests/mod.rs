@@ -183,7 +183,7 @@ impl<'d> World<'d> {
                         .resident(entry, Wait::Block)
                         .expect("no value is lost");
                     let entry = &*entry;
-                    entry.load_shelves().expect("no value is lost");
+                    entry.load_pages().expect("no value is lost");
                     let mut contents = Contents::of(entry);
                     let mut fields_until = BTreeMap::new();
                     entry.for_each_element(|field, _, at| {

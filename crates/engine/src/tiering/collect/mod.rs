@@ -126,21 +126,21 @@ impl Engine {
             is_old: (next - file.id) as usize > old_after,
         }));
         for id in self.store.ids() {
-            self.store.look_at_all(id, &mut |half| {
-                half.live_bytes(|file, bytes| {
+            self.store.look_at_all(id, &mut |subpartition| {
+                subpartition.live_bytes(|file, bytes| {
                     if let Ok(index) = files.binary_search_by_key(&file, |it| it.file.id) {
                         files[index].live += bytes;
                     }
                 });
             });
         }
-        let shelves = self
+        let pages = self
             .store
-            .shelf_source()
+            .page_source()
             .map(|it| it.live_bytes())
             .unwrap_or_default();
         for counted in &mut files {
-            counted.live += shelves.get(&counted.file.id).unwrap_or(&0);
+            counted.live += pages.get(&counted.file.id).unwrap_or(&0);
         }
         files
     }

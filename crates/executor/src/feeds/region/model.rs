@@ -14,7 +14,7 @@ struct World {
 }
 
 /// Alters a step on its way, to inject a bug.
-type Flaw = fn(&Region, Step) -> Step;
+type InjectedBug = fn(&Region, Step) -> Step;
 
 fn link(id: u64) -> Link {
     Link {
@@ -156,7 +156,7 @@ impl World {
 }
 
 /// Visits every state up to two changes of the primary, with an abort before each. Returns their number.
-fn explore(may_promote: bool, flaw: Flaw) -> Result<usize, &'static str> {
+fn explore(may_promote: bool, bug: InjectedBug) -> Result<usize, &'static str> {
     let mut first = World::new();
     if may_promote {
         first.sent = vec![(0, Step::Promote), (1, Step::Promote)];
@@ -179,7 +179,7 @@ fn explore(may_promote: bool, flaw: Flaw) -> Result<usize, &'static str> {
             let sent = world.sent.iter();
             open.extend(
                 sent.filter_map(|(to, step)| {
-                    world.after(*to, &flaw(&world.sides[*to], step.clone()))
+                    world.after(*to, &bug(&world.sides[*to], step.clone()))
                 }),
             );
         }
@@ -200,26 +200,26 @@ fn a_promotion_at_any_point_fences_the_old_primary_which_can_return() {
 
 #[test]
 fn injected_bugs_are_found() {
-    let takes_over_after_abort: Flaw = |side, step| match step {
+    let takes_over_after_abort: InjectedBug = |side, step| match step {
         Step::TakeOver { epoch, .. } => Step::TakeOver {
             epoch,
             aborts: side.aborts,
         },
         step => step,
     };
-    let opens_without_abort: Flaw = |side, step| match step {
+    let opens_without_abort: InjectedBug = |side, step| match step {
         Step::Hear(report) if side.role == Role::Sealed => Step::Hear(Report {
             aborts: 1,
             ..report
         }),
         step => step,
     };
-    let opens_late: Flaw = |side, step| match step {
+    let opens_late: InjectedBug = |side, step| match step {
         Step::Opened { .. } => Step::Opened { epoch: side.epoch },
         step => step,
     };
-    for flaw in [takes_over_after_abort, opens_without_abort, opens_late] {
-        assert!(explore(false, flaw).is_err());
+    for bug in [takes_over_after_abort, opens_without_abort, opens_late] {
+        assert!(explore(false, bug).is_err());
     }
 }
 

@@ -8,9 +8,9 @@ use coterie_disk::wal::NoRoom;
 use coterie_protocol::{ReplyWriter, Request};
 use coterie_store::effect::Effect;
 
-use super::{CHANGED_BYTES_MAX, OTHER_DATABASE, Opening, Unit};
+use super::{CHANGED_BYTES_MAX, ClientTransaction, OTHER_DATABASE, Opening};
 use crate::batch::Batch;
-use crate::call::offload_policy::Haste;
+use crate::call::offload_policy::OffloadPolicy;
 use crate::call::size::{UNCHECKED_BYTES, check_growth};
 use crate::call::wait::Patience;
 use crate::error::MOVING;
@@ -39,7 +39,7 @@ const CLOCK_EVERY: u32 = 8;
 const LINK_OUT_OF_REACH: &str = "ERR With 'redirect moved', a script can't reach the other key of this compaction rule. Give \
      both keys the same hash tag, or use MULTI instead of the script. Nothing was done.";
 
-impl Unit<'_> {
+impl ClientTransaction<'_> {
     /// Executes the next command, appending its reply or its error to `out`. The commands after it may add
     /// `later_bytes` to the log.
     ///
@@ -86,7 +86,7 @@ impl Unit<'_> {
         if self.commands % CLOCK_EVERY == CLOCK_EVERY - 1
             && self.moves_at.is_some_and(|at| Instant::now() >= at)
         {
-            return Err(self.move_aside());
+            return Err(self.restart_offloaded());
         }
         let start = out.len();
         if let Handler::Script(script) = command.spec.handler {
@@ -115,7 +115,7 @@ impl Unit<'_> {
             Some(_) => finish_in_script(node, session, command, request, batch, reply),
             None => finish(node, session, command, request, batch, reply),
         };
-        let Unit {
+        let ClientTransaction {
             node,
             session,
             batch,
@@ -160,7 +160,7 @@ impl Unit<'_> {
             }
             Err(CommandError::TakesLong) => {
                 self.commands -= 1;
-                return Err(self.move_aside());
+                return Err(self.restart_offloaded());
             }
             Err(error @ CommandError::Stopped(_)) => return Err(error),
             Err(CommandError::NoRoom(NoRoom::Preparing, bytes)) => {
@@ -270,7 +270,7 @@ impl Unit<'_> {
         }
         self.is_repeatable &= spec.may_be_repeated();
         if self.moves_at.is_none() {
-            self.haste = Haste::None;
+            self.offload_policy = OffloadPolicy::Never;
         } else if !spec.flags.contains(Flags::FAST)
             || request.bytes_max() > REPEATABLE_BYTES_MAX
             || self.commands > REPEATABLE_COMMANDS_MAX
@@ -322,7 +322,7 @@ impl Unit<'_> {
             once.prepare(transaction, origin.database, (data.spec, data.request));
         }
         let (caller, tally) = (
-            (origin, &self.haste),
+            (origin, &self.offload_policy),
             discarded.as_deref_mut().unwrap_or(&mut self.batch.tally),
         );
         if data.request.len() > UNRESERVED_ARGUMENTS && data.spec.flags.contains(Flags::DENYOOM) {

@@ -18,7 +18,7 @@ use super::idempotency::Once;
 use crate::admission::{Source, admit};
 use crate::batch::Batch;
 use crate::batch::held::Named;
-use crate::call::offload_policy::Haste;
+use crate::call::offload_policy::OffloadPolicy;
 use crate::call::size::record_bytes;
 use crate::cold::ahead::pin_commands;
 use crate::cold::load_values;
@@ -116,8 +116,8 @@ pub fn later_bytes(spec: &CommandSpec, request: Request<'_>) -> usize {
     }
 }
 
-/// Several commands that are executed as one transaction. Dropping it without [`Unit::commit`] undoes their changes.
-pub struct Unit<'u> {
+/// Several commands that are executed as one transaction. Dropping it without [`ClientTransaction::commit`] undoes their changes.
+pub struct ClientTransaction<'u> {
     node: &'u Arc<Node>,
     session: &'u mut Session,
     batch: &'u mut Batch,
@@ -140,8 +140,8 @@ pub struct Unit<'u> {
     /// Identity of the request if it must be executed exactly once.
     once: Option<Once>,
     /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
-    haste: Haste,
-    /// When it has to [start over](Unit::move_aside), if it runs in place.
+    offload_policy: OffloadPolicy,
+    /// When it has to [start over](ClientTransaction::restart_offloaded), if it runs in place.
     pub moves_at: Option<Instant>,
     /// The undeclared key that a script could not lock.
     pub(super) missed_key: Option<Vec<u8>>,
@@ -164,11 +164,11 @@ pub trait Remote {
 }
 
 /// Returns whether a unit holds up the other requests of its node, and so must start over on another thread once it is long.
-fn is_in_place(session: &Session, haste: &Haste) -> bool {
-    session.origin.forwarded && matches!(haste, Haste::Shared)
+fn is_in_place(session: &Session, offload_policy: &OffloadPolicy) -> bool {
+    session.origin.forwarded && matches!(offload_policy, OffloadPolicy::Shared)
 }
 
-impl<'u> Unit<'u> {
+impl<'u> ClientTransaction<'u> {
     /// Locks what the following commands need, once the log has room for their changes. `payload` is scratch space.
     ///
     /// # Errors
@@ -185,7 +185,7 @@ impl<'u> Unit<'u> {
             here,
             unsent_bytes,
         } = opening;
-        if is_in_place(session, &session.haste) && reach.may_hold_up(node.engine.store()) {
+        if is_in_place(session, &session.offload_policy) && reach.may_hold_up(node.engine.store()) {
             return Err(CommandError::TakesLong);
         }
         let log = node.engine.log();
@@ -208,7 +208,7 @@ impl<'u> Unit<'u> {
             // A later command may read the version of an earlier one.
             lets_others_write: false,
         };
-        let way = (&mut *batch, &session.haste);
+        let way = (&mut *batch, &session.offload_policy);
         let mut transaction = narrowing::begin(node, way, (scope, named), moment, payload)?;
         if !may_execute(&transaction, here, true) {
             return Err(not_led(&session.origin));
@@ -227,17 +227,18 @@ impl<'u> Unit<'u> {
         });
         let keys = reach.keys.iter().copied();
         session.outstanding.memory.may_overdraw = false;
-        Ok(Unit {
+        Ok(ClientTransaction {
             requested_bytes: reach.bytes,
             is_repeatable: true,
             once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
             began: batch.ticks,
             commands: 0,
-            moves_at: is_in_place(session, &session.haste).then(|| Instant::now() + IN_PLACE_FOR),
+            moves_at: is_in_place(session, &session.offload_policy)
+                .then(|| Instant::now() + IN_PLACE_FOR),
             replies: Budget::new(batch.reply_limit),
-            haste: match session.haste {
-                Haste::Shared => Haste::Shared,
-                _ => Haste::None,
+            offload_policy: match session.offload_policy {
+                OffloadPolicy::Shared => OffloadPolicy::Shared,
+                _ => OffloadPolicy::Never,
             },
             database: session.origin.database,
             is_wide: reach.everything,
@@ -291,14 +292,14 @@ impl<'u> Unit<'u> {
         load_values(
             self.node,
             &mut self.transaction,
-            &self.haste,
+            &self.offload_policy,
             self.session.origin.database,
             &[key],
         )
     }
 
     /// Returns the transaction, to inspect the data of the following commands.
-    pub fn transaction(&mut self) -> &mut Transaction<'u> {
+    pub fn data(&mut self) -> &mut Transaction<'u> {
         &mut self.transaction
     }
 
@@ -351,12 +352,12 @@ impl<'u> Unit<'u> {
     }
 
     /// Returns whether the unit may take its time on this thread.
-    pub fn haste(&self) -> &Haste {
-        &self.haste
+    pub fn offload_policy(&self) -> &OffloadPolicy {
+        &self.offload_policy
     }
 
     /// Returns the error that has it start over on another thread. Its commands so far are not counted again.
-    pub fn move_aside(&mut self) -> CommandError {
+    pub fn restart_offloaded(&mut self) -> CommandError {
         let counted = &mut self.session.outstanding.loads.request.counted;
         *counted = self.commands.max(*counted);
         CommandError::TakesLong
@@ -432,7 +433,7 @@ impl<'u> Unit<'u> {
         if let Some(once) = &self.once {
             once.note(&mut self.transaction, self.database, reply);
         }
-        let Unit {
+        let ClientTransaction {
             node,
             session,
             batch,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use coterie_protocol::{DatabaseId, NodeId, PartitionId};
-use coterie_store::{Discards, Half};
+use coterie_store::{ConsistencyMode, Discards};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Events that are not below a watermark may take this many times the room of [`Events::KEPT`].
@@ -15,7 +15,7 @@ pub(super) const BURST_FACTOR: usize = 64;
 const TRIM_STEP: usize = 1024;
 
 /// The keys whose events have one sender.
-pub(super) type Source = (PartitionId, Half);
+pub(super) type Source = (PartitionId, ConsistencyMode);
 
 /// The events of all keys that were due before a time have arrived.
 #[derive(Clone, Copy, Default)]
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     const KEY: (DatabaseId, &[u8]) = (DatabaseId(0), b"timer");
-    const SOURCE: Source = (PartitionId(0), Half::Ordered);
+    const SOURCE: Source = (PartitionId(0), ConsistencyMode::Linearizable);
     const LEADER: (Source, Option<NodeId>) = (SOURCE, Some(NodeId([1; 20])));
     const SUCCESSOR: (Source, Option<NodeId>) = (SOURCE, None);
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::events::EventClasses;
+use coterie_consensus::Term;
 use coterie_engine::{Notice, Report, Role};
-use coterie_order::Term;
 use coterie_protocol::PartitionId;
 use coterie_replication::peers::NodeSet;
 use coterie_replication::{Barrier, Replication};
-use coterie_store::{Departure, Discards, ExpiryDetail, Half};
+use coterie_store::{ConsistencyMode, Departure, Discards, ExpiryDetail};
 
 use super::TURN_BYTES;
 use super::expiries::{Events, Recent, Source};
@@ -50,7 +50,7 @@ impl Node {
         let sends = match basis.role {
             Role::Alone | Role::Leader(..) => true,
             Role::Follower => false,
-            Role::Merging => is_first_live(replication, basis.partition),
+            Role::Eventual => is_first_live(replication, basis.partition),
         };
         match sends {
             true => report.set_told_here(true),
@@ -66,10 +66,10 @@ impl Node {
         else {
             return;
         };
-        let half = if basis.role == Role::Merging {
-            Half::Merging
+        let mode = if basis.role == Role::Eventual {
+            ConsistencyMode::Eventual
         } else {
-            Half::Ordered
+            ConsistencyMode::Linearizable
         };
         let since = basis.discards;
         let mut unsent = self.messages.unsent_expiries.lock();
@@ -81,7 +81,7 @@ impl Node {
                 ..
             } = notice
             {
-                let source = (self.engine.store().partition_of(key), half);
+                let source = (self.engine.store().partition_of(key), mode);
                 if is_superseded(replication, source, since) {
                     continue;
                 }
@@ -159,7 +159,10 @@ impl Node {
         let Some(replication) = self.others() else {
             return 0;
         };
-        let (leaders, mut known) = (&replication.ordered.leaders, self.messages.leaders.lock());
+        let (leaders, mut known) = (
+            &replication.linearizable.leaders,
+            self.messages.leaders.lock(),
+        );
         let changes = leaders.changes();
         if changes != known.changes {
             let terms: Vec<Term> = self
@@ -195,19 +198,19 @@ impl Node {
 }
 
 /// Returns whether this node sends the events of a source.
-pub(super) fn is_sender(replication: &Replication, (partition, half): Source) -> bool {
-    match half {
-        Half::Merging => is_first_live(replication, partition),
-        Half::Ordered => replication.ordered.leaders.is_ready(partition),
+pub(super) fn is_sender(replication: &Replication, (partition, mode): Source) -> bool {
+    match mode {
+        ConsistencyMode::Eventual => is_first_live(replication, partition),
+        ConsistencyMode::Linearizable => replication.linearizable.leaders.is_ready(partition),
     }
 }
 
 /// Returns whether this replica has discarded changes since some expiries. The leader's history may lack them, and
 /// prolong their keys. An election alone is no reason: its winner may hand the partition on before it has sent them.
-fn is_superseded(replication: &Replication, (partition, half): Source, since: Discards) -> bool {
-    coterie_base::test_hooks::plant!(KeepsDivergedExpiries, return false);
+fn is_superseded(replication: &Replication, (partition, mode): Source, since: Discards) -> bool {
+    coterie_base::test_hooks::inject_bug!(KeepsDivergedExpiries, return false);
     let departed = replication.engine.store().departed();
-    half == Half::Ordered && departed.has_discarded_since(partition, since)
+    mode == ConsistencyMode::Linearizable && departed.has_discarded_since(partition, since)
 }
 
 /// Returns whether this node is the first replica of a partition that has not failed.

@@ -69,7 +69,7 @@ impl Gate {
                 let end = if follows_all { appended } else { end };
                 for quorum in routes.route(partition).majorities() {
                     gate.barrier
-                        .add_ordered(quorum.synced(synced), end, partition);
+                        .add_linearizable(quorum.synced(synced), end, partition);
                 }
                 gate.led = Some(Led {
                     partition,
@@ -77,11 +77,11 @@ impl Gate {
                     end,
                     is_own: is_logged,
                 });
-                let leaders = &replication.ordered.leaders;
+                let leaders = &replication.linearizable.leaders;
                 gate.needs_lease = !is_logged
                     && !leaders.has_lease(partition, term, coterie_base::clock::now_ns());
             }
-            (Role::Merging, Some(replication)) if is_logged => {
+            (Role::Eventual, Some(replication)) if is_logged => {
                 let routes = replication.routes();
                 let policy = routes.policy(database.unwrap_or_default());
                 let quorums = routes.route(partition).write_quorums(&policy, None);
@@ -131,7 +131,7 @@ impl Gate {
 
     async fn wait_as_leader(&self, replication: &Replication, led: Led, deadline: Instant) -> bool {
         let (partition, term, end) = (led.partition, led.term, led.end);
-        let leaders = &replication.ordered.leaders;
+        let leaders = &replication.linearizable.leaders;
         let acknowledged = || {
             replication
                 .waiters
@@ -139,7 +139,7 @@ impl Gate {
         };
         let leads = || {
             leaders.is_ready(partition) && leaders.term(partition) == term
-                || replication.engine.store().promised(partition) == (term, true)
+                || replication.engine.store().voted_term(partition) == (term, true)
         };
         let is_overdue = || {
             Instant::now()
@@ -176,6 +176,7 @@ pub(super) fn is_reached(node: &Node, barrier: &Barrier) -> bool {
 
 /// Returns whether the acknowledgements of a change count, if there is one.
 pub(super) fn is_settled(node: &Node, led: Option<Led>) -> bool {
-    (led.zip(node.replication()))
-        .is_none_or(|(led, it)| (it.ordered.leaders).is_settled(led.partition, led.term, led.end))
+    (led.zip(node.replication())).is_none_or(|(led, it)| {
+        (it.linearizable.leaders).is_settled(led.partition, led.term, led.end)
+    })
 }

@@ -6,7 +6,7 @@ use coterie_base::events::EventClasses;
 use coterie_protocol::internal::delivery::{DeliveryFrame, Fence, PartitionWatermark};
 use coterie_protocol::{DatabaseId, NodeId};
 use coterie_replication::Replication;
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use tokio::task::yield_now;
 
 use super::expiries::{BURST_FACTOR, Events, Source, Watermark, trim};
@@ -18,7 +18,7 @@ impl Node {
         let merges = self
             .others()
             .is_some_and(|it| it.routes().policy(database).merges());
-        (self.engine.store().partition_of(key), half(merges))
+        (self.engine.store().partition_of(key), mode(merges))
     }
 
     /// Notes that a watermark has to follow an event.
@@ -52,8 +52,9 @@ impl Node {
             due.get(source).is_none_or(|before| *before <= *latest)
         };
         self.messages.sent_expiries.lock().retain(is_open);
-        let encode =
-            |((partition, half), before): (Source, u64)| (partition, half == Half::Merging, before);
+        let encode = |((partition, mode), before): (Source, u64)| {
+            (partition, mode == ConsistencyMode::Eventual, before)
+        };
         let watermarks: Vec<PartitionWatermark> = due.into_iter().map(encode).collect();
         self.hear_watermarks(None, &watermarks);
         self.send_delivery(
@@ -83,7 +84,7 @@ impl Node {
     ) {
         let mut all = self.messages.watermarks.lock();
         for &(partition, merges, before) in watermarks {
-            let known = all.entry((partition, half(merges))).or_default();
+            let known = all.entry((partition, mode(merges))).or_default();
             if before > known.before {
                 *known = Watermark { before, sender };
             }
@@ -127,6 +128,10 @@ impl Node {
     }
 }
 
-fn half(merges: bool) -> Half {
-    if merges { Half::Merging } else { Half::Ordered }
+fn mode(merges: bool) -> ConsistencyMode {
+    if merges {
+        ConsistencyMode::Eventual
+    } else {
+        ConsistencyMode::Linearizable
+    }
 }

@@ -10,7 +10,7 @@ use std::fs;
 use std::sync::Arc;
 
 use coterie_base::lock::{Mutex, place};
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_disk::wal::durable::{self, Readers};
 use tokio::sync::Notify;
@@ -98,7 +98,7 @@ pub async fn keep_recording(node: Arc<Node>) {
     loop {
         recorder(&node).queued.notified().await;
         let (node, began) = (node.clone(), Instant::now());
-        aside(move || {
+        offload(move || {
             let mut history = recorder(&node).history.lock();
             if add_queued(&node, &mut history) {
                 save(&node, &history);

@@ -4,16 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coterie_base::databases::Databases;
+use coterie_consensus::Term;
 use coterie_engine::{EngineOptions, ExpiryCycle};
-use coterie_order::Term;
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use coterie_store::effect::{Effects, StringEncoding};
 
 use super::*;
 
 const PARTITION: PartitionId = PartitionId(0);
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
-const TERM: Term = Term::ZERO.next(Actor(1));
+const TERM: Term = Term::ZERO.next(Incarnation(1));
 
 fn open(directory: &std::path::Path) -> std::sync::Arc<Engine> {
     let (engine, _) = Engine::open(EngineOptions::for_tests(directory, 3, 2)).unwrap();
@@ -28,7 +28,7 @@ fn receive(engine: &Engine, ms: u64, effect: Effect<'_>) {
     effect.encode(&mut effects);
     engine
         .receive(
-            Actor(2),
+            Incarnation(2),
             LogOffset::ZERO,
             Version::new(ms, 0),
             PARTITION,
@@ -73,11 +73,11 @@ fn read_in(engine: &Engine, scope: &Scope, mark: &mut Mark) -> String {
 }
 
 /// Returns a leader whose first database is eventually consistent, and a mark before all changes.
-fn merging(directory: &Path) -> (Arc<Engine>, Mark) {
+fn eventual(directory: &Path) -> (Arc<Engine>, Mark) {
     let engine = open(directory);
     engine.set_change_log_size(1 << 20);
-    engine.set_ordered(false);
-    let (standing, _) = engine.promise(PARTITION, TERM).unwrap();
+    engine.begin_linearizable(false);
+    let (standing, _) = engine.vote_for(PARTITION, TERM).unwrap();
     engine
         .lead(PARTITION, TERM, standing.position, &[])
         .unwrap();
@@ -97,13 +97,13 @@ fn make_linearizable(engine: &Engine) {
 #[test]
 fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
     let directory = tempfile::tempdir().unwrap();
-    let (engine, mut mark) = merging(directory.path());
+    let (engine, mut mark) = eventual(directory.path());
     receive(&engine, 30, put(b"b", b"new", None));
     receive(&engine, 10, put(b"b", b"old", None));
     receive(&engine, 10, put(b"c", b"old", None));
     assert_eq!(read(&engine, &mut mark), "b=new, c=old");
     receive(&engine, 20, Effect::Clear);
-    engine.tidy(PARTITION, |it| it.set_stable_horizon(Version::new(40, 0)));
+    engine.tidy(PARTITION, |it| it.set_gc_watermark(Version::new(40, 0)));
     assert_eq!(read(&engine, &mut mark), "Clear, b=new");
 
     engine.index_positions(vec![PARTITION]);
@@ -129,7 +129,7 @@ fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
     for (merged_databases, outcome) in [(0, ""), (1, "lost")] {
         let directory = tempfile::tempdir().unwrap();
         let (engine, mut modes) = (open(directory.path()), Vec::new());
-        engine.set_ordered(false);
+        engine.begin_linearizable(false);
         engine.join(PARTITION, coterie_protocol::Epoch(1));
         Modes {
             merged: Databases::first(merged_databases),
@@ -138,7 +138,7 @@ fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
         .encode(&mut modes);
         engine.copy_modes(PARTITION, &modes).unwrap();
         for ms in [20, 30] {
-            engine.tidy(PARTITION, |it| it.set_stable_horizon(Version::new(ms, 0)));
+            engine.tidy(PARTITION, |it| it.set_gc_watermark(Version::new(ms, 0)));
         }
         let read_from = |ms| {
             read(
@@ -157,7 +157,7 @@ fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
 #[test]
 fn values_outside_the_scope_are_not_read() {
     let directory = tempfile::tempdir().unwrap();
-    let (engine, mut mark) = merging(directory.path());
+    let (engine, mut mark) = eventual(directory.path());
     let scope = Scope {
         keys: crate::changes::Keys::One(b"b".into()),
         ..Scope::default()
@@ -173,7 +173,7 @@ fn values_outside_the_scope_are_not_read() {
 /// Returns what a consumer gets after some events, if it has a key that expires at 60 ms.
 fn after_expiry(events: impl Fn(&Engine, &mut Mark)) -> String {
     let directory = tempfile::tempdir().unwrap();
-    let (engine, mut mark) = merging(directory.path());
+    let (engine, mut mark) = eventual(directory.path());
     receive(&engine, 10, put(b"c", b"brief", Some(60)));
     assert_eq!(read(&engine, &mut mark), "c=brief");
     events(&engine, &mut mark);
@@ -202,7 +202,7 @@ fn an_expiry_without_retention_causes_a_reset() {
 #[test]
 fn an_expiry_is_delivered_with_a_later_horizon_and_after_an_earlier_one() {
     let with_later = after_expiry(|engine, _| {
-        engine.tidy(PARTITION, |it| it.set_stable_horizon(Version::new(70, 0)));
+        engine.tidy(PARTITION, |it| it.set_gc_watermark(Version::new(70, 0)));
     });
     let after_earlier = after_expiry(|engine, mark| {
         ExpiryCycle::default().step(engine, 100, 70);

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
 use coterie_executor::node::Node;
-use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use coterie_replication::Barrier;
 use coterie_replication::linearizable::Leader;
@@ -56,9 +56,9 @@ impl Leadership {
 
     fn lasts(&self) -> bool {
         self.node.others().is_none_or(|replication| {
-            let (leaders, store) = (&replication.ordered.leaders, self.node.engine.store());
+            let (leaders, store) = (&replication.linearizable.leaders, self.node.engine.store());
             let leads = |&(id, term): &(PartitionId, Term)| {
-                leaders.is_ready(id) && store.promised(id) == (term, true)
+                leaders.is_ready(id) && store.voted_term(id) == (term, true)
             };
             !self.is_alone() && self.terms.iter().all(leads)
         })
@@ -69,7 +69,7 @@ impl Leadership {
         let Some(replication) = self.node.replication() else {
             return std::future::pending().await;
         };
-        let mut changed = replication.ordered.leaders.watch();
+        let mut changed = replication.linearizable.leaders.watch();
         while self.lasts() && changed.changed().await.is_ok() {}
     }
 
@@ -80,7 +80,7 @@ impl Leadership {
         positions: &[Position],
         offset: LogOffset,
     ) -> Result<(), ChangesError> {
-        plant!(DeliversUncommitted, return Ok(()));
+        inject_bug!(DeliversUncommitted, return Ok(()));
         self.node.engine.log().wait_until_acknowledged(offset).await;
         if let Some(replication) = self.node.others() {
             let (routes, mut barrier) = (replication.routes(), Barrier::default());
@@ -92,7 +92,7 @@ impl Leadership {
                     .iter()
                     .filter(|_| position.term == term)
                 {
-                    barrier.add_ordered(*quorum, position.end, id);
+                    barrier.add_linearizable(*quorum, position.end, id);
                 }
             }
             let committed = replication
@@ -106,7 +106,7 @@ impl Leadership {
     /// Returns whether the leases show that no other node had been elected by a time.
     pub(crate) fn has_leases(&self, time_ns: u64) -> bool {
         self.node.others().is_none_or(|replication| {
-            let leaders = &replication.ordered.leaders;
+            let leaders = &replication.linearizable.leaders;
             self.terms
                 .iter()
                 .all(|&(id, term)| leaders.has_lease(id, term, time_ns))
@@ -118,7 +118,10 @@ impl Leadership {
         let deadline = Instant::now() + CONFIRMED_WITHIN;
         for &(id, term) in &self.terms {
             if let Some(replication) = self.node.others()
-                && !replication.ordered.leaders.has_lease(id, term, time_ns)
+                && !replication
+                    .linearizable
+                    .leaders
+                    .has_lease(id, term, time_ns)
                 && !replication.confirm_lease(id, term, deadline).await
             {
                 return Err(Unavailable);

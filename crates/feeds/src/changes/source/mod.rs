@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use coterie_base::clock::now_ns;
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::Endpoints;
+use coterie_consensus::{Position, Term};
 use coterie_engine::Engine;
 use coterie_executor::node::Node;
-use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 use tokio::sync::{mpsc, oneshot};
 
@@ -113,7 +113,7 @@ async fn ends(node: Arc<Node>, partitions: Vec<PartitionId>) -> Answer {
     let (leadership, began_ns) = (Leadership::of(&node, &partitions)?, now_ns());
     let engine = node.engine.clone();
     let group = leadership.grouped_term();
-    let found = aside(move || present_ends(&engine, partitions, group)).await;
+    let found = offload(move || present_ends(&engine, partitions, group)).await;
     let mut positions = vec![Position::ZERO; node.engine.store().layout().count().into()];
     for (partition, progress) in &found {
         positions[partition.index()] = progress.position;
@@ -140,7 +140,7 @@ fn present_ends(
     let end_of = |id| {
         let mut guard = engine.store().lock(id);
         let mut progress = reader::present(engine, &mut guard);
-        if guard.copy().is_none() {
+        if guard.replica().is_none() {
             progress.position = engine.standalone_position(began);
         }
         (id, progress)
@@ -160,7 +160,7 @@ fn present_ends(
 async fn locate(node: &Node, partitions: Vec<PartitionId>, bound: Position) -> Answer {
     check(node, &partitions)?;
     let engine = node.engine.clone();
-    let found = aside(move || {
+    let found = offload(move || {
         let positions = engine.positions_before(&partitions, bound);
         let found = partitions.into_iter().zip(positions);
         found

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use coterie_base::test_hooks::batch_limit;
+use coterie_consensus::Position;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
 use coterie_engine::changes::{ChangeRange, ChangeReader, ChangeRecord, ChangeSlice, Missing};
-use coterie_order::Position;
 use coterie_protocol::PartitionId;
 use coterie_store::PartitionGuard;
 use coterie_store::effect::Timing;

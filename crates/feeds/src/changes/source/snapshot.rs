@@ -7,7 +7,7 @@ use coterie_engine::Engine;
 use coterie_engine::changes::chunks::Chunk;
 use coterie_engine::linearizable::deferred::OnDamage;
 use coterie_protocol::{DatabaseId, PartitionId};
-use coterie_store::{Half, PartitionGuard};
+use coterie_store::{ConsistencyMode, PartitionGuard};
 
 use crate::changes::filter::Filter;
 use crate::changes::{ChangesError, Copied, Item, Keys, Scope};
@@ -192,8 +192,8 @@ fn scan(engine: &Engine, scope: &Scope, partition: PartitionId, from: Place) -> 
 
 /// Returns the first later database that may have keys.
 fn next_database(guard: &mut PartitionGuard<'_>, after: DatabaseId) -> Option<DatabaseId> {
-    let in_halves = guard.halves().filter_map(|half| {
-        guard.show(half);
+    let in_halves = guard.consistency_modes().filter_map(|mode| {
+        guard.show(mode);
         guard
             .databases()
             .find(|it| *it > after && guard.keyspace(*it).is_some())
@@ -219,7 +219,7 @@ fn take_named(engine: &Engine, scope: &Scope, partition: PartitionId) -> Waiting
             }
         }
         if named == names.len() && scope.is_replica {
-            guard.show(Half::Ordered);
+            guard.show(ConsistencyMode::Linearizable);
             guard.encode_requests(&mut requests);
         }
     });

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coterie_base::clock::now_ns;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
+use coterie_consensus::Position;
 use coterie_disk::wal::LogOffset;
 use coterie_executor::node::Node;
-use coterie_order::Position;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -76,7 +76,7 @@ pub(super) async fn run(
         } else {
             PAUSE
         },
-        reader: Some(aside(move || Box::new(Reader::open(engine, plan))).await),
+        reader: Some(offload(move || Box::new(Reader::open(engine, plan))).await),
         heartbeat,
         heartbeat_at: Instant::now(),
         idle_since: None,
@@ -131,7 +131,7 @@ impl Source<'_> {
             let read;
             (read, reader) = match reader.is_quick(end) {
                 true => (reader.read(end), reader),
-                false => aside(move || (reader.read(end), reader)).await,
+                false => offload(move || (reader.read(end), reader)).await,
             };
             let (read, is_due) = (read?, began >= self.heartbeat_at);
             let is_caught_up = matches!(read, Read::CaughtUp);

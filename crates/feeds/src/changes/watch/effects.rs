@@ -1,6 +1,6 @@
 //! Translates an effect into events, without their key, slot and time. The store's encodings stay private.
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::watch::{Event, EventType, Field, Value};
 use coterie_store::effect::Effect;
@@ -13,7 +13,7 @@ use coterie_store::{
 
 /// Emits the events of an effect. `is_expiry` says that time has caused it, and not a command.
 pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnMut(Event)) {
-    plant!(
+    inject_bug!(
         HidesExpiry,
         if is_expiry {
             return;

@@ -9,7 +9,7 @@ pub mod poll;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_config::acl::Account;
 use coterie_executor::CommandError;
 use coterie_executor::clients::{Charge, Client};
@@ -148,7 +148,7 @@ impl Watcher {
             let convert = move || items::convert(pending, layout, &readable, is_complete);
             let converted = match is_small {
                 true => convert(),
-                false => aside(convert).await,
+                false => offload(convert).await,
             };
             let events = match converted.map_err(refusal)? {
                 Converted::All(events) => events,

@@ -75,10 +75,10 @@ pub async fn check_empty(node: &Arc<Node>) -> Result<(), Trouble> {
 }
 
 /// Checks that all changes have one order. Replicas that merge need the true time, and can't repeat a write safely.
-pub fn check_ordered(node: &Node) -> Result<(), Trouble> {
+pub fn check_linearizable(node: &Node) -> Result<(), Trouble> {
     let text = "a database is eventually consistent. Keep strict consistency and majority quorums (COTERIE.POLICY) \
          until after the cutover";
-    match node.engine.store().is_merging() {
+    match node.engine.store().has_eventual_databases() {
         true => Err(Trouble::Stop(text.to_owned())),
         false => Ok(()),
     }
@@ -406,9 +406,9 @@ fn check_slots(request: Request<'_>, master: &Lookout) -> Result<(), Trouble> {
 /// Returns the row of a command that a master may send: one that changes data, in the slots of that master.
 fn vetted(request: Request<'_>, master: &Lookout) -> Result<&'static CommandSpec, Trouble> {
     let changes = |spec: &&CommandSpec| {
-        let is_replicated =
+        let is_eventually_consistent =
             spec.flags.may_write() || spec.categories.contains(Categories::SCRIPTING);
-        is_replicated && !spec.flags.contains(Flags::INTERNAL)
+        is_eventually_consistent && !spec.flags.contains(Flags::INTERNAL)
     };
     let spec = table::find(request).ok().map(|it| it.spec);
     match spec.filter(changes) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_config::tls::{Failure, named_side, tool_side};
 use coterie_config::{Address, Config};
 use coterie_executor::node::Node;
@@ -278,7 +278,7 @@ async fn dial(config: Arc<Config>, address: &Address) -> io::Result<Box<dyn Sock
             Err(_) => socket.peer_addr()?.ip().into(),
         },
     };
-    let connector = try_aside(move || connector(&config)).await??;
+    let connector = try_offload(move || connector(&config)).await??;
     let explain = |error| Failure::of(&error).map_or(error, io::Error::other);
     let stream = connector.connect(name, socket).await;
     Ok(Box::new(stream.map_err(explain)?))

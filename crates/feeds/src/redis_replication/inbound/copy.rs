@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BytesMut};
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_executor::CommandResult;
 use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::parse_u64;
@@ -92,7 +92,7 @@ impl FullCopy {
     }
 
     /// Like [`FullCopy::take`], but on another thread if values may be decoded: for the checks, or to split a large module value.
-    pub(super) async fn take_aside(
+    pub(super) async fn take_offloaded(
         &mut self,
         input: &mut BytesMut,
     ) -> Result<Vec<Change>, Trouble> {
@@ -101,7 +101,7 @@ impl FullCopy {
         }
         let (mut copy, mut bytes) = (std::mem::take(self), std::mem::take(input));
         let changes;
-        (changes, *self, *input) = aside(move || (copy.take(&mut bytes), copy, bytes)).await;
+        (changes, *self, *input) = offload(move || (copy.take(&mut bytes), copy, bytes)).await;
         changes
     }
 

@@ -8,7 +8,7 @@ use coterie_executor::cluster::ports::ClientPorts;
 use coterie_executor::feeds::inbound::{LinkProgress, LinkState};
 use tokio::time::{Instant, timeout_at};
 
-use super::apply::{Applier, check_ordered};
+use super::apply::{Applier, check_linearizable};
 use super::connection::{Connection, Patience};
 use super::copy::FullCopy;
 use super::indexes;
@@ -183,7 +183,7 @@ impl Link {
         let round = &self.round;
         let mut copy = FullCopy::new(round.node.engine.tiering().is_on(), round.checks());
         loop {
-            let changes = copy.take_aside(&mut connection.input).await?;
+            let changes = copy.take_offloaded(&mut connection.input).await?;
             let may_have_more = !changes.is_empty();
             if may_have_more || copy.is_whole {
                 let step = Step {
@@ -309,7 +309,7 @@ impl Link {
 
     /// Asks the master how far it is, and whether it still has its slots.
     async fn look(&mut self, id: &str) -> Result<(), Trouble> {
-        check_ordered(&self.round.node)?;
+        check_linearizable(&self.round.node)?;
         if self.lookout.locate().await? {
             let address = self.lookout.address();
             return Err(Trouble::Broken(format!(
@@ -365,7 +365,7 @@ impl Link {
     }
 
     fn tell(&self, change: impl FnOnce(&mut LinkProgress)) {
-        let mut progress = self.round.node.following.progress.lock();
+        let mut progress = self.round.node.inbound.progress.lock();
         if let Some(link) = progress.links.get_mut(self.index) {
             change(link);
         }

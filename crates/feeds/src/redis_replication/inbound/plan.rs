@@ -37,7 +37,7 @@ pub fn new(node: &Node, source: Address, earlier: Option<&Plan>) -> Plan {
 /// The file can't be written.
 pub fn open(node: &Node, replicaof: Option<Address>) -> io::Result<()> {
     let config = node.config.load_full();
-    let kept = node.following.plan().filter(|_| !joins_others(&config));
+    let kept = node.inbound.plan().filter(|_| !joins_others(&config));
     let has_data = node.engine.store().has_keys() || node.functions.libraries().iter().len() > 0;
     let wanted = replicaof.filter(|_| kept.is_some() || !(config.joins() || has_data));
     let source = wanted.or_else(|| kept.as_ref().map(|it| it.source.clone()));
@@ -55,7 +55,7 @@ pub fn open(node: &Node, replicaof: Option<Address>) -> io::Result<()> {
 
 /// Checks that a node with the setting `replicaof` does not take writes by mistake, once its cluster's agreement is in force.
 pub fn check_followed(node: &Node, source: &Address) -> io::Result<()> {
-    if node.following.is_on() {
+    if node.inbound.is_on() {
         return Ok(());
     }
     let (config, agreed) = (node.config.load(), node.agreed.in_force());
@@ -80,7 +80,7 @@ pub fn check_followed(node: &Node, source: &Address) -> io::Result<()> {
 
 /// Leaves the mark of a promotion, before the plan's own file is removed.
 fn mark_promotion(node: &Node, next: Option<&Plan>) -> io::Result<()> {
-    if next.is_none() && node.following.is_on() {
+    if next.is_none() && node.inbound.is_on() {
         durable::replace(&node.config.load().dir.join(PROMOTED), b"", Readers::Owner)?;
     }
     Ok(())
@@ -118,15 +118,15 @@ pub const PLAN: AgreedValue<Option<Plan>> = AgreedValue {
     side_file: Some((PROMOTED, |node, next| mark_promotion(node, next.as_ref()))),
     encode: |plan| serde_json::to_vec(plan).unwrap_or_default(),
     decode: |bytes| serde_json::from_slice(bytes).ok(),
-    current: |node| node.following.plan(),
+    current: |node| node.inbound.plan(),
     apply,
 };
 
 fn apply(node: &Node, plan: Option<Plan>) {
     let turn = plan.as_ref().map(|it| it.turn);
-    if turn != node.following.plan().map(|it| it.turn) {
-        node.following.lease_ns.store(0, Relaxed);
-        *node.following.progress.lock() = Progress {
+    if turn != node.inbound.plan().map(|it| it.turn) {
+        node.inbound.lease_ns.store(0, Relaxed);
+        *node.inbound.progress.lock() = Progress {
             turn: turn.unwrap_or(0),
             told_ns: now_ns(),
             ..Progress::default()
@@ -142,5 +142,5 @@ fn apply(node: &Node, plan: Option<Plan>) {
             Ok::<_, std::convert::Infallible>(config)
         });
     }
-    node.following.set_plan(plan);
+    node.inbound.set_plan(plan);
 }

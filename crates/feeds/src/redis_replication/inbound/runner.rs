@@ -12,7 +12,7 @@ use tokio::sync::{OnceCell, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::apply::{Applier, check_empty, check_ordered};
+use super::apply::{Applier, check_empty, check_linearizable};
 use super::copy::{CheckLibrary, Checks};
 use super::link::Link;
 use super::lookout::Lookout;
@@ -40,7 +40,7 @@ pub async fn follow(node: Arc<Node>, check_library: CheckLibrary) {
         file.remove_unfinished().await;
         loop {
             run_plan(&node, own_plan(&node).await, check_library).await;
-            if !node.following.plan().is_some_and(|it| it.is_staged) {
+            if !node.inbound.plan().is_some_and(|it| it.is_staged) {
                 file.remove().await;
             }
         }
@@ -54,7 +54,7 @@ async fn run_plan(node: &Arc<Node>, plan: Plan, check_library: CheckLibrary) {
     }
     let (mut pause, mut longer) = (Duration::ZERO, PAUSE);
     let mut is_stopped = false;
-    while node.following.plan().is_some_and(|it| it.turn == plan.turn) {
+    while node.inbound.plan().is_some_and(|it| it.turn == plan.turn) {
         let round = Arc::new(Round::new(node, &plan, check_library));
         let began = Instant::now();
         let start = (!is_stopped).then_some(pause);
@@ -114,7 +114,7 @@ impl Round {
         self: &Arc<Self>,
         pause: Option<Duration>,
     ) -> (Result<(), Trouble>, Option<Ending>) {
-        let following = &self.node.following;
+        let inbound = &self.node.inbound;
         let is_other = |plan: Option<&Plan>| plan.is_none_or(|it| it.turn != self.plan.turn);
         let mut work = pin!(self.run(pause));
         let (mut waiting, mut outcome) = (None::<(Ending, Instant)>, None);
@@ -122,8 +122,8 @@ impl Round {
             let asked = waiting.as_ref().map(|(_, asked)| *asked);
             tokio::select! {
                 biased;
-                _ = following.plan_that(is_other) => break None,
-                ending = following.ending() => match self.obstacle() {
+                _ = inbound.plan_that(is_other) => break None,
+                ending = inbound.ending() => match self.obstacle() {
                     _ if self.is_staged() => drop(ending.outcome.send(Err(BEING_LOADED.to_owned()))),
                     _ if ending.is_forced => break Some(ending),
                     Some(obstacle) => drop(ending.outcome.send(Err(obstacle))),
@@ -147,7 +147,7 @@ impl Round {
         };
         if let Some((ending, _)) = waiting {
             let _ = ending.outcome.send(match &outcome {
-                Err(trouble) if following.is_on() || !was_ending => {
+                Err(trouble) if inbound.is_on() || !was_ending => {
                     Err(incomplete(&trouble.to_string()))
                 }
                 _ => Ok(()),
@@ -211,7 +211,7 @@ impl Round {
             None => std::future::pending().await,
         }
         let mut lookout = Lookout::new(&self.node, self.plan.source.clone());
-        let earlier = self.node.following.progress.lock().links.clone();
+        let earlier = self.node.inbound.progress.lock().links.clone();
         let earlier: Vec<_> = earlier.into_iter().map(|link| link.address).collect();
         let lookouts = lookout.masters_or(&earlier).await?;
         self.switch.begin(lookouts.len());
@@ -220,7 +220,7 @@ impl Round {
             address: lookout.address().clone(),
             ..LinkProgress::default()
         });
-        self.node.following.progress.lock().links = progress.collect();
+        self.node.inbound.progress.lock().links = progress.collect();
         let links = lookouts.into_iter().enumerate();
         let link = |(index, lookout)| Link::new(self.clone(), index, lookout);
         Ok(links.map(link).collect())
@@ -244,13 +244,13 @@ impl Round {
 
     /// Makes way for a copy. The first link whose snapshot arrives does so for all.
     async fn begin_copy(&self) -> Result<Option<Staging>, Trouble> {
-        check_ordered(&self.node)?;
+        check_linearizable(&self.node)?;
         let stage = self.stage().ok_or(Trouble::Halted)?;
         if stage == Stage::Waiting {
             // Clients could still write when the command checked.
             check_empty(&self.node).await?;
         }
-        self.node.following.progress.lock().copies += 1;
+        self.node.inbound.progress.lock().copies += 1;
         if stage == Stage::Whole {
             return Staging::begin(&self.node).await.map(Some);
         }
@@ -350,13 +350,13 @@ impl Round {
     }
 
     fn stage(&self) -> Option<Stage> {
-        let plan = self.node.following.plan();
+        let plan = self.node.inbound.plan();
         plan.filter(|it| it.turn == self.plan.turn)
             .map(|it| it.stage)
     }
 
     fn is_staged(&self) -> bool {
-        let plan = self.node.following.plan();
+        let plan = self.node.inbound.plan();
         plan.is_some_and(|it| it.turn == self.plan.turn && it.is_staged)
     }
 
@@ -365,7 +365,7 @@ impl Round {
         if self.copying.load(Relaxed) == 0 {
             return None;
         }
-        let error = self.node.following.progress.lock().last_error.clone();
+        let error = self.node.inbound.progress.lock().last_error.clone();
         Some(match error.is_empty() {
             true => incomplete("a full sync is in progress"),
             false => incomplete(&format!("the last error was: {error}")),
@@ -385,17 +385,14 @@ impl Round {
     pub(super) fn note(&self, trouble: &Trouble) {
         if *trouble != Trouble::Halted && self.stage().is_some() {
             note_error(&self.node, trouble.to_string());
-            self.node.following.progress.lock().is_stopped = matches!(trouble, Trouble::Stop(_));
+            self.node.inbound.progress.lock().is_stopped = matches!(trouble, Trouble::Stop(_));
         }
     }
 }
 
 /// Tells `INFO` of a failure, and the log unless it is the same as the last one.
 pub(super) fn note_error(node: &Node, error: String) {
-    let earlier = std::mem::replace(
-        &mut node.following.progress.lock().last_error,
-        error.clone(),
-    );
+    let earlier = std::mem::replace(&mut node.inbound.progress.lock().last_error, error.clone());
     if earlier != error {
         tracing::warn!("following: {error}");
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::node::Node;
 use coterie_protocol::OwnedRequest;
@@ -95,7 +95,10 @@ impl Staging {
             node,
             self.least_bytes.fetch_add(least_bytes, Relaxed) + least_bytes,
         )?;
-        Ok(self.writer.push(aside(move || step.encode()).await).await?)
+        Ok(self
+            .writer
+            .push(offload(move || step.encode()).await)
+            .await?)
     }
 
     pub async fn finish(&self) -> Result<(), Trouble> {
@@ -116,7 +119,7 @@ pub(super) async fn load(applier: &Applier<'_>) -> Result<(), Trouble> {
         if applier.is_halted() {
             return Err(Trouble::Halted);
         }
-        let step = aside(move || Step::decode(&record)).await?;
+        let step = offload(move || Step::decode(&record)).await?;
         step.apply(applier).await?;
     }
     Ok(())

@@ -63,7 +63,7 @@ fn cut_off(master: &str) -> String {
 
 /// Describes why a link has not caught up.
 fn hindrance(node: &Node, index: usize) -> String {
-    let progress = node.following.progress.lock();
+    let progress = node.inbound.progress.lock();
     let link = progress.links.get(index).cloned().unwrap_or_default();
     let address = &link.address;
     let state = match (link.state, lag_bytes(&link)) {

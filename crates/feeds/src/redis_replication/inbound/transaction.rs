@@ -2,10 +2,10 @@
 
 use coterie_executor::node::Node;
 use coterie_executor::reply::{Reply, Status};
-use coterie_executor::session::multi::{UNIT, commands_of_unit};
+use coterie_executor::session::multi::{UNIT, commands_of_transaction};
 use coterie_executor::spec::{CommandSpec, Handler};
 use coterie_executor::table;
-use coterie_protocol::internal::unit::Unit;
+use coterie_protocol::internal::transaction::TransactionRequest;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request, frame};
 
 use super::stream::Change;
@@ -36,7 +36,8 @@ pub(super) fn pack(changes: Vec<Change>) -> Vec<Change> {
         return changes;
     }
     let numbers = Vec::from_iter(changes.iter().map(|it| it.0.to_string()));
-    let (mut unit, mut keys, mut selected) = (Unit::default(), Vec::new(), changes[0].0);
+    let (mut unit, mut keys, mut selected) =
+        (TransactionRequest::default(), Vec::new(), changes[0].0);
     for ((database, change), number) in changes.iter().zip(&numbers) {
         if std::mem::replace(&mut selected, *database) != *database {
             unit.requests.push(vec![b"SELECT", number.as_bytes()]);
@@ -52,7 +53,7 @@ pub(super) fn pack(changes: Vec<Change>) -> Vec<Change> {
 
 /// Returns whether executing a request twice is as good as once.
 pub(super) fn is_plain(request: Request<'_>) -> bool {
-    match commands_of_unit(request) {
+    match commands_of_transaction(request) {
         Some(commands) => commands.iter().all(|it| is_plain(it.request())),
         None => table::find(request).is_ok_and(|it| it.spec.is_plain(request)),
     }
@@ -63,7 +64,7 @@ pub(super) fn outcome<'r>(
     request: Request<'_>,
     reply: Reply<&'r [u8]>,
 ) -> (Reply<&'r [u8]>, Option<OwnedRequest>) {
-    let Some(commands) = commands_of_unit(request) else {
+    let Some(commands) = commands_of_transaction(request) else {
         return (samples::outcome(request, reply), None);
     };
     for (command, bytes) in

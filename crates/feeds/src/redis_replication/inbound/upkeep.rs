@@ -26,7 +26,7 @@ pub(crate) async fn own_plan(node: &Node) -> Plan {
     let own = ClusterView::of(node).own;
     loop {
         let is_own = |plan: Option<&Plan>| plan.is_some_and(|it| it.runner == own);
-        if let Some(plan) = node.following.plan_that(is_own).await {
+        if let Some(plan) = node.inbound.plan_that(is_own).await {
             return plan;
         }
     }
@@ -38,17 +38,17 @@ pub(crate) async fn renew_lease(node: &Node) {
         let plan = own_plan(node).await;
         let (asked_ns, is_alone) = (now_ns(), node.others().is_none());
         if (is_alone || consensus::catch_up(node).await.is_ok())
-            && node.following.plan().is_some_and(|it| it.turn == plan.turn)
+            && node.inbound.plan().is_some_and(|it| it.turn == plan.turn)
         {
             let until_ns = match is_alone {
                 true => u64::MAX,
                 false => asked_ns + LEASE.as_nanos() as u64,
             };
-            node.following.lease_ns.store(until_ns, Relaxed);
+            node.inbound.lease_ns.store(until_ns, Relaxed);
         }
         // A new plan needs its first lease at once.
         let is_other = |other: Option<&Plan>| other.is_none_or(|it| it.turn != plan.turn);
-        let _unchanged = timeout(EVERY, node.following.plan_that(is_other)).await;
+        let _unchanged = timeout(EVERY, node.inbound.plan_that(is_other)).await;
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) async fn tell_progress(node: &Node) {
 
 async fn tell_now(node: &Node) {
     let news = {
-        let progress = node.following.progress.lock();
+        let progress = node.inbound.progress.lock();
         let_time_pass(node, &progress);
         serde_json::to_vec(&*progress).unwrap_or_default()
     };
@@ -77,7 +77,7 @@ async fn tell_now(node: &Node) {
 /// Takes in the runner's progress.
 pub fn hear(call: &mut Control<'_, '_>) -> CommandResult {
     let news: Progress = serde_json::from_slice(call.request.arg(1)).map_err(CommandError::err)?;
-    let mut progress = call.node.following.progress.lock();
+    let mut progress = call.node.inbound.progress.lock();
     if news.turn == progress.turn {
         let_time_pass(call.node, &news);
         *progress = news;
@@ -95,7 +95,7 @@ fn let_time_pass(node: &Node, progress: &Progress) {
 /// Returns whether another node is the runner, and is not heard of.
 pub fn is_runner_lost(node: &Node, plan: &Plan) -> bool {
     let view = ClusterView::of(node);
-    let silent_ns = now_ns().saturating_sub(node.following.progress.lock().told_ns);
+    let silent_ns = now_ns().saturating_sub(node.inbound.progress.lock().told_ns);
     let is_silent = Duration::from_nanos(silent_ns) > LEASE;
     plan.runner != view.own && (is_silent || !view.peer(plan.runner).connected)
 }

@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_engine::backup::SNAPSHOT_FAILED;
 use coterie_executor::feeds::outbound::{Begun, Module};
 use coterie_rdb::export::{Envelope, Format, Tally};
@@ -162,7 +162,7 @@ impl Link {
             self.append(file, piece).await?;
             if unsynced >= SYNC_BYTES {
                 let file = file.clone();
-                aside(move || file.sync_data()).await?;
+                offload(move || file.sync_data()).await?;
                 unsynced = 0;
             }
         }
@@ -172,7 +172,7 @@ impl Link {
     /// Appends to a file in the data directory, unless that would take the room that the log needs.
     async fn append(&self, file: &Arc<File>, piece: Vec<u8>) -> io::Result<()> {
         let (engine, mut file) = (self.node.engine.clone(), file.clone());
-        aside(
+        offload(
             move || match engine.log().headroom()? < piece.len() as u64 {
                 true => Err(io::ErrorKind::StorageFull.into()),
                 false => file.write_all(&piece),
@@ -216,7 +216,7 @@ impl Link {
             let file = File::create_new(&path)?;
             fs::remove_file(path).map(|()| Arc::new(file))
         };
-        let (file, mut length, mut told) = (aside(create).await?, 0, Instant::now());
+        let (file, mut length, mut told) = (offload(create).await?, 0, Instant::now());
         while let Some(piece) = pieces.next().await? {
             length += piece.len();
             self.append(&file, piece).await?;
@@ -229,7 +229,7 @@ impl Link {
         self.send(format!("${length}\r\n")).await?;
         loop {
             let (mut next, mut piece) = (file.clone().take(PIECE_BYTES), Vec::new());
-            match aside(move || next.read_to_end(&mut piece).map(|_| piece)).await? {
+            match offload(move || next.read_to_end(&mut piece).map(|_| piece)).await? {
                 piece if piece.is_empty() => return Ok(()),
                 piece => self.send(piece).await?,
             }
@@ -237,8 +237,8 @@ impl Link {
     }
 }
 
-pub(super) async fn aside<T: Send + 'static>(
+pub(super) async fn offload<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    try_aside(work).await?
+    try_offload(work).await?
 }

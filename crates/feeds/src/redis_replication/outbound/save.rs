@@ -20,7 +20,7 @@ use coterie_executor::node::checkpoints::{changes, make_checkpoint_in_turn};
 use coterie_rdb::export::read_tally;
 use tokio::sync::watch;
 
-use super::copy::aside;
+use super::copy::offload;
 use super::link::write_copy;
 
 /// Interval at which the save points are checked.
@@ -108,7 +108,7 @@ pub fn destination(node: &Node) -> Result<PathBuf, SaveError> {
 }
 
 fn is_unfinished(node: &Node) -> bool {
-    check_finished(node).is_err() || check_complete(node).is_err() || node.following.is_loading()
+    check_finished(node).is_err() || check_complete(node).is_err() || node.inbound.is_loading()
 }
 
 /// The exclusive right to save. Dropping it records the outcome.
@@ -185,7 +185,7 @@ impl Claim {
 async fn write(node: &Arc<Node>) -> Result<(), SaveError> {
     let path = destination(node)?;
     let replaced = path.clone();
-    let file = Arc::new(aside(move || create_partial(&replaced)).await?);
+    let file = Arc::new(offload(move || create_partial(&replaced)).await?);
     let mut written = write_copy(node, &file).await.map_err(io::Error::other);
     if is_unfinished(node) {
         // It may have begun before the snapshot did.
@@ -199,7 +199,7 @@ async fn write(node: &Arc<Node>) -> Result<(), SaveError> {
             keep_foreign(&path, now_ms).map(|()| tally)
         })
     };
-    match aside(replace).await?.unheard {
+    match offload(replace).await?.unheard {
         0 => Ok(()),
         count => Err(SaveError::Unheard(count)),
     }

@@ -13,7 +13,7 @@ use super::ApplyError;
 use super::batch::{BATCH_BYTES, Gathered};
 use super::change::{Stage, Target};
 use super::fencing::{Claimant, Progress, claim, position_in};
-use super::leaders::{FIRST, Leaders, merging};
+use super::leaders::{FIRST, Leaders, eventual};
 use super::message::{Blob, Message, Part, Round};
 use super::sequencer::{Sequencer, Step};
 use super::staging::{self, Header, Loading, Staging};
@@ -120,7 +120,7 @@ impl Applier {
         let target = Target {
             layout: store.layout(),
             databases: store.databases(),
-            merging: merging(&self.leaders.node),
+            eventual: eventual(&self.leaders.node),
             keys: &self.leaders.keys,
         };
         for item in batch.items() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coterie_base::databases::Databases;
 use coterie_protocol::{DatabaseId, PartitionId, Partitions};
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::{Effect, Effects, encode_database};
 use coterie_store::linearizable::intents::Intent;
 use coterie_store::linearizable::intents::phase::Phase;
@@ -93,7 +93,7 @@ impl Change {
 
 fn least_bytes(database: DatabaseId, effects: &[u8]) -> u64 {
     let strings = Effects::new(database, effects)
-        .of(Half::Ordered)
+        .of(ConsistencyMode::Linearizable)
         .map_while(Result::ok)
         .map(|it| match it.1 {
             Effect::Put { key, value, .. } => (key.len() + value.len()) as u64,
@@ -108,7 +108,7 @@ fn least_bytes(database: DatabaseId, effects: &[u8]) -> u64 {
 pub(super) struct Target<'a> {
     pub layout: Partitions,
     pub databases: u32,
-    pub merging: Databases,
+    pub eventual: Databases,
     /// A key of each partition.
     pub keys: &'a [Vec<u8>],
 }
@@ -162,14 +162,14 @@ impl Target<'_> {
                 partition, effects, ..
             } => (partition, DatabaseId::DEFAULT, effects),
         };
-        let mut piece = self.piece(cursor, partition, (database, effects), &self.merging)?;
+        let mut piece = self.piece(cursor, partition, (database, effects), &self.eventual)?;
         match *item {
             Item::Reset {
                 keeps_keys: true, ..
             } => piece.reset = Some(Reset::KeepKeys),
             Item::Reset { .. } => {
                 piece.reset = Some(Reset::DropKeys);
-                for database in self.merging.iter() {
+                for database in self.eventual.iter() {
                     Effect::Clear.encode(piece.merged.entry(database).or_default());
                 }
             }
@@ -185,7 +185,7 @@ impl Target<'_> {
         cursor: &Cursor,
         partition: PartitionId,
         (database, effects): (DatabaseId, &[u8]),
-        merging: &Databases,
+        eventual: &Databases,
     ) -> Result<Piece, ApplyError> {
         let mut piece = Piece {
             partition,
@@ -194,7 +194,7 @@ impl Target<'_> {
             ..Piece::default()
         };
         let mut last = None;
-        for effect in Effects::new(database, effects).of(Half::Ordered) {
+        for effect in Effects::new(database, effects).of(ConsistencyMode::Linearizable) {
             let (database, effect) = effect.map_err(|_| ApplyError::Malformed)?;
             match effect {
                 Effect::Operation { reply, .. } => {
@@ -206,7 +206,7 @@ impl Target<'_> {
                 Effect::Swap { with } => self.check(with.max(database))?,
                 _ => self.check(database)?,
             }
-            if merging.contains(database) {
+            if eventual.contains(database) {
                 effect.encode(piece.merged.entry(database).or_default());
                 continue;
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_cluster::transport::endpoint::{Endpoint, encode, released};
 use coterie_executor::feeds::region::Role;
 use coterie_executor::forward::leaders::{Carrier, LeaderCall};
@@ -15,7 +15,7 @@ use coterie_store::linearizable::intents::phase::committed;
 use coterie_store::linearizable::region::{Access, Token};
 
 use super::ApplyError;
-use super::leaders::{FIRST, Leaders, merging};
+use super::leaders::{FIRST, Leaders, eventual};
 use super::message::{GATHER, Message, Part, Round, View};
 use crate::changes::{Cursor, Scope, Start, Subscription};
 
@@ -147,7 +147,7 @@ pub(super) async fn claim(
                 it.mark.sequence == part.sequence && it.mark.access == Access::Sealed
             })
         });
-        plant!(ForgetsStaged, parts.clear());
+        inject_bug!(ForgetsStaged, parts.clear());
         let round = Round {
             token,
             until_ms: 0,
@@ -182,7 +182,7 @@ pub(crate) async fn seal_as(
     claimant: Claimant,
 ) -> Result<(), ApplyError> {
     let mut leaders = Leaders::new(node);
-    if merging(node).is_empty() {
+    if eventual(node).is_empty() {
         return claim(&leaders, epoch, claimant).await.map(drop);
     }
     // Each replica of an eventually consistent database accepts writes, and may have some that its leader lacks.
@@ -252,7 +252,7 @@ async fn is_any_open(leaders: &Leaders, epoch: u64) -> Result<bool, ApplyError> 
 }
 
 fn resolutions(leaders: &Leaders, epoch: u64, views: &[View]) -> Vec<OwnedRequest> {
-    plant!(AbortsDecided, return Vec::new());
+    inject_bug!(AbortsDecided, return Vec::new());
     let intents = views.iter().flat_map(|it| &it.intents);
     let committed = Vec::from_iter(committed(intents.map(|(id, it)| (*id, it.evidence()))));
     let message = Message::Resolve { epoch, committed };

@@ -1,11 +1,11 @@
 //! Executes the messages for a standby's partitions, under their locks.
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_base::working_memory::Overdraft;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::DatabaseId;
-use coterie_store::Half;
+use coterie_store::ConsistencyMode;
 use coterie_store::effect::{Effect, Effects};
 use coterie_store::linearizable::intents::Intent;
 use coterie_store::linearizable::intents::phase::{Evidence, Phase};
@@ -13,14 +13,14 @@ use coterie_store::linearizable::region::{Access, Mark, Name, Token};
 use serde::Serialize;
 
 use super::fencing::needs_copy;
-use super::leaders::merging;
+use super::leaders::eventual;
 use super::message::{Message, Part, Reset, Round, SUPERSEDED, View};
 use super::writing::{MALFORMED, Writing, check_memory, load};
 
 /// Handles a message.
 pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
     let (message, key) = (call.request.arg(1), call.request.arg(2));
-    call.haste.allow_bytes(message.len())?;
+    call.offload_policy.allow_bytes(message.len())?;
     let _overdraft = Overdraft::allow();
     let mark = call.transaction.region(key).mark();
     match postcard::from_bytes(message).map_err(|_| MALFORMED)? {
@@ -30,7 +30,7 @@ pub fn handle(call: &mut Call<'_, '_>) -> CommandResult {
             require(mark.token <= token)?;
             merge(call, key, &effects.0)?;
         }
-        _ if call.transaction.is_replicated() => return Err(MALFORMED),
+        _ if call.transaction.is_eventually_consistent() => return Err(MALFORMED),
         Message::Claim {
             epoch,
             claim,
@@ -197,7 +197,7 @@ fn apply(call: &mut Call<'_, '_>, round: Round, parts: &[Part<'_>]) -> CommandRe
 
 /// Returns the mark after a part. Unless that `is_applied`, the partition has no position any more.
 fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark {
-    plant!(
+    inject_bug!(
         KeepsPosition,
         if mark.access == Access::Sealed {
             return Mark {
@@ -226,7 +226,7 @@ fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark
 
 /// The runner flushes the databases that merge by their policy. It misses one that has yet to become linearizable.
 fn can_drop_keys(call: &Call<'_, '_>) -> bool {
-    let flushed = merging(call.node);
+    let flushed = eventual(call.node);
     call.transaction
         .partitions()
         .all(|it| it.merged().iter().all(|id| flushed.contains(id)))
@@ -247,7 +247,7 @@ fn begin_copy(call: &mut Call<'_, '_>, key: &[u8], reset: Reset) {
 /// Needs no rollback, because it is idempotent and its position is stored only afterwards.
 fn merge(call: &mut Call<'_, '_>, key: &[u8], effects: &[u8]) -> CommandResult {
     let (mut bytes, mut last_key) = (2 * call.request.bytes_max(), None);
-    for effect in Effects::new(call.database, effects).of(Half::Merging) {
+    for effect in Effects::new(call.database, effects).of(ConsistencyMode::Eventual) {
         match effect.map_err(|_| MALFORMED)? {
             (database, _) if database != call.database => return Err(MALFORMED),
             (_, Effect::Operation { .. }) => return Err(MALFORMED),
@@ -275,7 +275,7 @@ fn merge(call: &mut Call<'_, '_>, key: &[u8], effects: &[u8]) -> CommandResult {
 /// Keeps a decision for each commit, which a repetition needs for the other partitions.
 fn resolve(call: &mut Call<'_, '_>, key: &[u8], committed: &[u64]) -> CommandResult {
     // The values may be cold.
-    call.haste.allow_files()?;
+    call.offload_policy.allow_files()?;
     let sizes = call
         .transaction
         .region(key)

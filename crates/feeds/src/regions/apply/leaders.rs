@@ -42,7 +42,7 @@ fn routing_keys(layout: Partitions) -> Vec<Vec<u8>> {
 }
 
 /// Returns the databases that are eventually consistent here.
-pub(super) fn merging(node: &Node) -> Databases {
+pub(super) fn eventual(node: &Node) -> Databases {
     let Some(cluster) = node.replication().filter(|it| it.is_clustered()) else {
         return Databases::default();
     };
@@ -80,7 +80,7 @@ impl Leaders {
         let cluster = self.node.replication().filter(|it| it.is_clustered());
         cluster.is_none_or(|it| {
             it.routes().is_one_keyspace(DatabaseId::DEFAULT)
-                && it.ordered.leaders.term(FIRST).is_grouped()
+                && it.linearizable.leaders.term(FIRST).is_grouped()
         })
     }
 

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::batch::Gathered;
 use super::fencing::{needs_copy, position_in};
-use super::leaders::merging;
+use super::leaders::eventual;
 use super::{ApplyError, holders};
 use crate::changes::Cursor;
 use crate::regions::link::pairing;
@@ -80,7 +80,7 @@ pub(super) struct Staging {
     header: Header,
     writer: Writer,
     /// The batches only suit these eventually consistent databases.
-    merging: Databases,
+    eventual: Databases,
     least_bytes: BTreeMap<PartitionId, u64>,
 }
 
@@ -91,13 +91,13 @@ impl Staging {
         Ok(Staging {
             header,
             writer,
-            merging: merging(node),
+            eventual: eventual(node),
             least_bytes: BTreeMap::new(),
         })
     }
 
     pub async fn push(&mut self, node: &Node, mut batch: Gathered<'_>) -> Result<(), ApplyError> {
-        if self.merging != merging(node) {
+        if self.eventual != eventual(node) {
             return Err(ApplyError::PolicyChanged);
         }
         for partition in batch.dropped() {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::effect::{Effect, Effects};
-use coterie_store::{Half, PREFETCH_KEYS};
+use coterie_store::{ConsistencyMode, PREFETCH_KEYS};
 
 /// Size of the cold values that are read ahead of the locks. Any others are read one by one.
 const LOADED_BYTES_MAX: usize = 32 << 20;
@@ -24,7 +24,7 @@ impl<'e> Writing<'e> {
     ) -> Result<Self, CommandError> {
         let (store, mut last_key) = (call.node.engine.store(), None);
         let mut runs = Vec::<(DatabaseId, Vec<_>)>::new();
-        for effect in Effects::new(call.database, effects).of(Half::Ordered) {
+        for effect in Effects::new(call.database, effects).of(ConsistencyMode::Linearizable) {
             let (database, effect) = effect.map_err(|_| MALFORMED)?;
             let is_here = match effect.key() {
                 Some(key) => {
@@ -48,14 +48,15 @@ impl<'e> Writing<'e> {
             .iter()
             .flat_map(|it| &it.1)
             .filter(|it| it.element_block().is_some());
-        call.haste.allow_elements(blocks.map(Effect::steps).sum())?;
+        call.offload_policy
+            .allow_elements(blocks.map(Effect::steps).sum())?;
         Ok(Writing(runs))
     }
 
     /// Returns whether all data that it changes has the consistency mode of the transaction.
     pub(crate) fn suits(&self, call: &Call<'_, '_>) -> bool {
         let has = |database| call.transaction.has_database(database);
-        !call.node.engine.store().is_merging()
+        !call.node.engine.store().has_eventual_databases()
             || self.0.iter().all(|(database, run)| {
                 run.iter().all(|effect| match *effect {
                     Effect::Operation { .. } => true,
@@ -130,10 +131,10 @@ pub(super) fn load(call: &mut Call<'_, '_>, writings: &[Writing<'_>]) -> Command
             continue;
         };
         // An edit of a module value reads no chunk.
-        if entry.has_cold_shelves() && entry.module_tag().is_none()
+        if entry.has_cold_pages() && entry.module_tag().is_none()
             || entry.is_cold() && bytes + entry.value_bytes() > LOADED_BYTES_MAX
         {
-            call.haste.allow_files()?;
+            call.offload_policy.allow_files()?;
         } else if entry.is_cold() && cold.entry(database).or_default().insert(key) {
             bytes += entry.value_bytes();
         }

@@ -35,7 +35,7 @@ pub async fn follow(
     credentials: (&str, &str),
 ) -> Result<(), ControlError> {
     // This excludes `REPLICAOF` too. The semaphore is never closed.
-    let _turn = node.following.turn.acquire().await;
+    let _turn = node.inbound.turn.acquire().await;
     check_fit(node)?;
     let before = latest(node).await?;
     let mut peer = Peer::at(node, &address, credentials).await?;

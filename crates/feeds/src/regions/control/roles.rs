@@ -23,7 +23,7 @@ const LEASE_MARGIN_FRACTION: u32 = 10;
 
 /// Checks that this side can be linked.
 pub(super) fn check_fit(node: &Node) -> Result<(), Refusal> {
-    match node.following.is_on() {
+    match node.inbound.is_on() {
         true => Err(Refusal::FollowsRedis),
         false => Ok(()),
     }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_executor::node::Node;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep_until};
@@ -156,7 +156,7 @@ impl Receiver<'_> {
         } else {
             link.update(|it| it.is_complete = ack.is_complete);
         }
-        plant!(PassesBarrierEarly, link.pass_barrier(ack.barrier));
+        inject_bug!(PassesBarrierEarly, link.pass_barrier(ack.barrier));
         while applier.is_complete && self.awaited.1 < applier.heartbeat_ms {
             link.pass_barrier(self.awaited.0);
             if std::mem::replace(&mut self.awaited, self.repeated) == self.repeated {

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_disk::wal::durable::{self, Readers};
 use coterie_executor::node::Node;
 
@@ -61,7 +61,7 @@ pub(super) async fn may_be_ahead(node: &Node, hello: &Hello) -> bool {
         return false;
     }
     let directory = node.config.load().dir.clone();
-    let spans = aside(move || read(&directory)).await;
+    let spans = offload(move || read(&directory)).await;
     // It is zero until the standby has told it.
     let copy_ms = node.region.contact().applied_until_ms;
     spans.iter().any(|it| copy_ms == 0 || it.contains(&copy_ms))

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_executor::cluster::time_limit::tolerance;
 use coterie_executor::feeds::region::{Region, Role};
@@ -136,7 +136,7 @@ impl Room {
         let eviction = node.eviction(&node.config.load());
         Room {
             memory_bytes: eviction.map_or(u64::MAX, |it| it.limit_bytes),
-            disk_bytes: aside(move || engine.log().headroom().unwrap_or(0)).await,
+            disk_bytes: offload(move || engine.log().headroom().unwrap_or(0)).await,
         }
     }
 

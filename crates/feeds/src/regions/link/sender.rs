@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
-use coterie_base::test_hooks::plant;
+use coterie_base::offload::offload;
+use coterie_base::test_hooks::inject_bug;
 use coterie_executor::feeds::region::Role;
 use coterie_executor::feeds::region_link::HeardBarrier;
 use coterie_executor::node::Node;
@@ -128,7 +128,7 @@ impl Sender {
             true => Cursor::new(history_id(&self.node), hello.cursor.partitions()),
             false => hello.cursor,
         };
-        plant!(
+        inject_bug!(
             IgnoresCursor,
             cursor = Cursor::new(cursor.history(), cursor.partitions())
         );
@@ -182,7 +182,7 @@ impl Sender {
         let bytes = batch.items.len();
         let encode = move || Frame::encode(&head, &batch.items);
         let frame = match bytes >= SMALL_BYTES {
-            true => aside(encode).await,
+            true => offload(encode).await,
             false => encode(),
         };
         self.node.region_link.count(frame.len(), bytes);

@@ -10,7 +10,7 @@ mod unsent;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_executor::node::Node;
 
 use crate::changes::{ChangesError, Copied, Cursor, Scope, Start, Subscription};
@@ -36,7 +36,7 @@ pub(crate) async fn request(
     let origin = decode(&rewind.fork.origin)?;
     // The history includes all that an interrupted rewind has written.
     let (own, _) = add_history(node, none, &decode(&rewind.fork.applied)?).await?;
-    Ok(Some(aside(move || own.encode(&origin)).await))
+    Ok(Some(offload(move || own.encode(&origin)).await))
 }
 
 /// Answers a [`request`] at the new primary: makes a subscription begin with the keys that either side has changed.
@@ -47,10 +47,10 @@ pub(crate) async fn answer(
     cursor: &mut Cursor,
 ) -> Result<(), ChangesError> {
     let layout = node.engine.store().layout();
-    let (theirs, origin) = aside(move || Differences::decode(&request, layout)).await?;
+    let (theirs, origin) = offload(move || Differences::decode(&request, layout)).await?;
     let (both, end) = add_history(node, theirs, &origin).await?;
     // The subscription resets the unfinished partitions that are not named.
-    scope.named = aside(move || both.into_names()).await;
+    scope.named = offload(move || both.into_names()).await;
     for &partition in scope.named.keys() {
         cursor.set(partition, end.get(partition));
     }
@@ -69,7 +69,7 @@ async fn add_history(
     while !is_read && !differences.is_empty() {
         let (batch, before) = (feed.next().await?, differences.len());
         is_read = batch.heartbeat_ms.is_some();
-        differences = aside(move || differences.add_batch(&batch).map(|()| differences)).await?;
+        differences = offload(move || differences.add_batch(&batch).map(|()| differences)).await?;
         // A partition without history has begun a snapshot, which is of no use here.
         if differences.len() < before && feed.cursor().is_copying() {
             let rest = differences.select(feed.cursor(), &now);

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_executor::cluster::ClusterView;
 use coterie_executor::feeds::region::{Fork, Region};
 use coterie_executor::node::Node;
@@ -53,7 +53,7 @@ pub(crate) async fn save(node: &Arc<Node>, epoch: u64) -> Result<(), SaveError> 
             region.generation.saturating_sub(1),
             fork.promoted_ms
         );
-        let text = aside(move || unsent.finish(&name)).await?;
+        let text = offload(move || unsent.finish(&name)).await?;
         tracing::info!("failback: {text}");
         change(node, Step::Saved { epoch, text }).await?;
     }
@@ -101,7 +101,7 @@ impl Unsent {
         loop {
             let batch = feed.next().await?;
             let is_last = batch.heartbeat_ms.is_some() && !feed.cursor().is_copying();
-            unsent = aside(move || unsent.add(&batch)).await?;
+            unsent = offload(move || unsent.add(&batch)).await?;
             if is_last {
                 return Ok(unsent);
             }

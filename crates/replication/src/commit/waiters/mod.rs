@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::commit::barrier::{Barrier, Condition};
-use crate::commit::batching_delay::Thrift;
+use crate::commit::batching_delay::BatchingDelay;
 use crate::peers::{OWN, Peer, Peers};
 
 /// Too few replicas acknowledged in time.
@@ -31,7 +31,7 @@ pub struct TimedOut;
 pub struct Waiters {
     log: Arc<Log>,
     peers: Arc<Peers>,
-    pub(crate) thrift: Thrift,
+    pub(crate) batching_delay: BatchingDelay,
     activity: Arc<Activity>,
     /// Whether the last term that this node began is grouped.
     is_grouped: AtomicBool,
@@ -99,7 +99,7 @@ impl Waiters {
         Waiters {
             log,
             peers,
-            thrift: Thrift::default(),
+            batching_delay: BatchingDelay::default(),
             activity,
             is_grouped: AtomicBool::new(false),
             waiting: Mutex::default(),
@@ -108,7 +108,7 @@ impl Waiters {
 
     /// In a group, a peer counts for no partition while it lacks any: it could not lead with what it has (G4).
     pub(crate) fn set_grouped(&self, is_grouped: bool) {
-        coterie_base::test_hooks::plant!(CountsPartialReplica, return);
+        coterie_base::test_hooks::inject_bug!(CountsPartialReplica, return);
         self.is_grouped.store(is_grouped, Ordering::Release);
     }
 
@@ -131,7 +131,7 @@ impl Waiters {
                     peer.has(condition.offset, terms.unhinted)
                 } else {
                     // In this order: what it lacks is told before it is acknowledged.
-                    peer.ordered.acknowledged() >= condition.offset
+                    peer.linearizable.acknowledged() >= condition.offset
                         && !peer.lacks.has_any(&condition.partitions)
                         && (peer.lacks.is_empty() || !self.is_grouped.load(Ordering::Acquire))
                 }
@@ -167,7 +167,7 @@ impl Waiters {
         if conditions.iter().any(|it| it.quorum.terms.synced) {
             self.log.request_shared_sync();
         }
-        self.thrift.require(&self.peers, conditions);
+        self.batching_delay.require(&self.peers, conditions);
         self.wait_for(Awaited::Marks(conditions.into()), deadline)
             .await
     }
@@ -212,7 +212,7 @@ impl Waiters {
         let waiting = self.waiting.lock();
         let mut all = waiting.lines.iter().flat_map(|line| &line.all);
         if !all.any(|it| matches!(it.awaited, Awaited::Marks(_))) {
-            self.thrift.count_down();
+            self.batching_delay.count_down();
         }
     }
 
@@ -302,8 +302,8 @@ impl Entry<'_> {
             line.all.remove(index);
         }
         #[cfg(test)]
-        if coterie_base::lock::schedule::is_planted(
-            coterie_base::lock::schedule::Flaw::SilentHerald,
+        if coterie_base::lock::schedule::is_injected(
+            coterie_base::lock::schedule::InjectedBug::SilentHerald,
         ) {
             line.herald.take_if(|herald| *herald == number);
         }

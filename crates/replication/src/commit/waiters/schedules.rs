@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use coterie_base::lock::schedule::{Flaw, preemptible};
+use coterie_base::lock::schedule::{InjectedBug, preemptible};
 use coterie_disk::wal::scheduled::Scene;
 use coterie_disk::wal::{Durability, LogOffset, RecordHeader};
 use coterie_protocol::{DatabaseId, NodeId, PartitionId, Version};
@@ -97,8 +97,9 @@ fn all_are_woken_when_their_marks_are_reached() {
 }
 
 #[test]
-fn a_planted_flaw_is_found() {
-    let failure = Scene::explore(Durability::Os, Some(Flaw::SilentHerald), two_marks).unwrap_err();
+fn a_injected_bug_is_found() {
+    let failure =
+        Scene::explore(Durability::Os, Some(InjectedBug::SilentHerald), two_marks).unwrap_err();
     assert!(failure.contains("deadlock"), "{failure}");
 }
 

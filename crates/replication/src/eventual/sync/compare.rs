@@ -49,15 +49,15 @@ fn era(partition: &PartitionGuard<'_>, databases: u32) -> Epoch {
 impl Replication {
     fn era_of(&self, partition: PartitionId) -> Epoch {
         let store = self.engine.store();
-        era(&store.lock_merging(partition), store.databases())
+        era(&store.lock_eventual(partition), store.databases())
     }
 
     pub(super) fn leaves_of(&self, partition: PartitionId) -> Leaves {
         let databases = self.engine.store().databases();
-        let partition = self.engine.store().lock_merging(partition);
+        let partition = self.engine.store().lock_eventual(partition);
         Leaves {
             joined: era(&partition, databases),
-            horizon: partition.stable_horizon(),
+            horizon: partition.gc_watermark(),
             digests: partition.tree().to_vec(),
         }
     }
@@ -73,7 +73,7 @@ impl Replication {
         let databases = self.engine.store().databases();
         for bucket in buckets {
             // One lock a bucket, so that commands get their turn.
-            let partition = self.engine.store().lock_merging(partition);
+            let partition = self.engine.store().lock_eventual(partition);
             if era(&partition, databases) != joined {
                 return None;
             }
@@ -150,7 +150,7 @@ impl Replication {
     pub(super) fn root(&self, partition: PartitionId) -> u64 {
         self.engine
             .store()
-            .lock_merging(partition)
+            .lock_eventual(partition)
             .tree()
             .iter()
             .enumerate()
@@ -217,7 +217,7 @@ impl Replication {
         }
         // All that it had then is here now. Who was not told of a horizon, or has restarted since, would differ for ever.
         let joined = ours.joined.0 & ((1 << EPOCH_BITS) - 1);
-        self.set_horizon(partition, theirs.horizon, |since| since.0 == joined);
+        self.set_watermark(partition, theirs.horizon, |since| since.0 == joined);
         Ok(summary)
     }
 

@@ -39,7 +39,7 @@ impl Replication {
         }
         self.engine
             .store()
-            .lock_merging(partition)
+            .lock_eventual(partition)
             .clock()
             .observe(version);
         let offset = self.engine.log().appended();
@@ -63,7 +63,7 @@ impl Replication {
     ///
     /// # Errors
     /// One can't be reached, or they differ: then the horizon stays, and tombstones with it.
-    pub(super) async fn advance_horizon(
+    pub(super) async fn advance_watermark(
         self: &Arc<Self>,
         partition: PartitionId,
     ) -> Result<(), SyncError> {
@@ -105,13 +105,13 @@ impl Replication {
             };
             self.ask_sync(peer, &request).await?;
         }
-        self.set_horizon(partition, version, |joined| joined <= epoch);
+        self.set_watermark(partition, version, |joined| joined <= epoch);
         Ok(())
     }
 
     /// Raises the horizon of a partition, if it still is the one that has everything up to there: it has, if it joined
     /// when that says so. One that has begun anew since would claim what it does not have.
-    pub(super) fn set_horizon(
+    pub(super) fn set_watermark(
         &self,
         partition: PartitionId,
         version: Version,
@@ -119,7 +119,7 @@ impl Replication {
     ) {
         self.engine.tidy(partition, |partition| {
             if is_same(partition.joined()) {
-                partition.set_stable_horizon(version);
+                partition.set_gc_watermark(version);
             }
         });
         self.engine.tell_departed();

@@ -212,7 +212,7 @@ impl Replication {
                 version,
                 epoch,
             } => {
-                self.set_horizon(partition, version, |joined| joined <= epoch);
+                self.set_watermark(partition, version, |joined| joined <= epoch);
                 Answer::Done
             }
         };

@@ -23,9 +23,9 @@ pub async fn run(replication: Arc<Replication>) {
     let mut timer = replication.transport.activity().ticks(BEHIND_INTERVAL);
     loop {
         timer
-            .tick_fast_if(replication.engine.store().is_merging())
+            .tick_fast_if(replication.engine.store().has_eventual_databases())
             .await;
-        if !replication.is_clustered() || !replication.engine.store().is_merging() {
+        if !replication.is_clustered() || !replication.engine.store().has_eventual_databases() {
             continue;
         }
         let behind = replication.partitions_behind();
@@ -49,7 +49,7 @@ impl Replication {
         self.routes()
             .partitions()
             .filter(|(_, route)| route.all_holders() & OWN != 0)
-            .filter(|(partition, _)| self.engine.is_merging(*partition))
+            .filter(|(partition, _)| self.engine.has_eventual_databases(*partition))
             .filter_map(|(partition, _)| Some((partition, self.behind_since(partition)?)))
             .collect()
     }
@@ -101,7 +101,7 @@ impl Replication {
         let both = OWN | peer.bit();
         partitions
             .filter(|partition| routes.route(*partition).all_holders() & both == both)
-            .filter(|partition| self.engine.is_merging(*partition))
+            .filter(|partition| self.engine.has_eventual_databases(*partition))
             .collect()
     }
 
@@ -143,7 +143,7 @@ impl Replication {
             let both = OWN | peer.bit();
             let is_shared = self.routes().route(*partition).all_holders() & both == both;
             if is_shared && partitions.contains(partition) {
-                let version = self.engine.store().lock_merging(*partition).version();
+                let version = self.engine.store().lock_eventual(*partition).version();
                 let summary = match self.compare(peer, *partition, version).await {
                     // One lost value must not keep the other partitions apart.
                     Err(SyncError::Unreadable) => {
@@ -177,8 +177,8 @@ impl Replication {
                 }
             }
         }
-        for partition in self.due_for_horizon() {
-            if let Err(error) = self.advance_horizon(partition).await {
+        for partition in self.due_for_watermark() {
+            if let Err(error) = self.advance_watermark(partition).await {
                 tracing::debug!(%partition, %error, "could not advance the garbage-collection watermark");
                 if !matches!(error, SyncError::NotReady(_) | SyncError::Unreadable) {
                     return;
@@ -188,19 +188,19 @@ impl Replication {
     }
 
     /// Partitions with tombstones whose first replica this node is, all replicas of which are live.
-    fn due_for_horizon(&self) -> Vec<PartitionId> {
+    fn due_for_watermark(&self) -> Vec<PartitionId> {
         let routes = self.routes();
         routes
             .partitions()
-            .filter(|(partition, _)| self.engine.is_merging(*partition))
+            .filter(|(partition, _)| self.engine.has_eventual_databases(*partition))
             .filter(|(_, route)| route.is_settled() && route.first().is_some_and(|p| p.index == 0))
             .filter(|(_, route)| self.peers.connected(route.all_holders()) == route.all_holders())
             .map(|(partition, _)| partition)
             .filter(|partition| {
-                let guard = self.engine.store().lock_merging(*partition);
+                let guard = self.engine.store().lock_eventual(*partition);
                 // The change feed resumes from the horizon at another replica.
                 guard.tombstones() > 0
-                    || self.engine.keeps_changes() && guard.version() > guard.stable_horizon()
+                    || self.engine.keeps_changes() && guard.version() > guard.gc_watermark()
             })
             .collect()
     }

@@ -13,8 +13,8 @@ mod queue;
 
 use bytes::Bytes;
 use coterie_cluster::transport::{CallId, Inbound};
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
-use coterie_order::Term;
 use coterie_protocol::PartitionId;
 use smallvec::SmallVec;
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use coterie_base::lock::Mutex;
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_disk::wal::{Durability, LogOffset};
 use tokio::time::Instant;
 
@@ -65,7 +65,7 @@ impl ReplyQueue {
 
     /// Falls back if the origin is late, since another follower may be faster.
     pub fn expire(&self, now: Instant) {
-        plant!(WaitsForOrigin, return);
+        inject_bug!(WaitsForOrigin, return);
         let state = self.0.lock();
         let oldest = state.sent.front().map(|it| &it.1).or(state.unsent.front());
         if oldest.is_some_and(|it| it.late_at <= now) {
@@ -118,12 +118,12 @@ impl Replication {
     pub fn takes_early_replies(&self, origin: &Peer) -> bool {
         origin.lacks.is_empty()
             && (origin.link.load().as_ref()).is_some_and(|it| it.is_up())
-            && origin.ordered.replies.is_open()
+            && origin.linearizable.replies.is_open()
     }
 
     /// Returns whether a commit needs no other replicas than this node and the origin (E1).
     pub fn commits_with(&self, origin: &Peer, commit: &Barrier) -> bool {
-        plant!(RepliesWithoutQuorum, return true);
+        inject_bug!(RepliesWithoutQuorum, return true);
         let pair = OWN | origin.bit();
         let suffices = |Condition {
                             quorum, partitions, ..
@@ -141,7 +141,7 @@ impl Replication {
     /// Has the stream to their origin send replies. The `fallback` is dropped once the origin has released them.
     pub fn reply_early(&self, origin: &Peer, replies: EarlyReplies, fallback: Fallback) {
         let late_at = Instant::now() + self.patience();
-        let mut state = origin.ordered.replies.0.lock();
+        let mut state = origin.linearizable.replies.0.lock();
         state.bytes += replies.encoded.len();
         state.unsent.push_back(Entry {
             replies,
@@ -149,7 +149,7 @@ impl Replication {
             fallback,
         });
         drop(state);
-        origin.ordered.notify();
+        origin.linearizable.notify();
     }
 
     /// Returns the next message for an origin that was sent the log up to an offset (E2). `head` makes the head of a batch.
@@ -159,9 +159,9 @@ impl Replication {
         (sent, may_delay): (LogOffset, bool),
         head: impl FnOnce() -> Vec<u8>,
     ) -> Option<Vec<u8>> {
-        let queue = &origin.ordered.replies;
+        let queue = &origin.linearizable.replies;
         let is_due = |it: &mut Entry| {
-            plant!(ReplyOvertakesLog, return true);
+            inject_bug!(ReplyOvertakesLog, return true);
             it.replies.end <= sent
         };
         let mut entry = queue.0.lock().unsent.pop_front_if(is_due)?;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_base::test_hooks::plant;
+use coterie_base::test_hooks::inject_bug;
 use coterie_cluster::transport::{Inbound, Service};
-use coterie_order::{Committed, Permit, Term};
+use coterie_consensus::{Committed, Permit, Term};
 use coterie_protocol::PartitionId;
 
 use super::Follower;
@@ -30,7 +30,7 @@ impl Follower {
             transport.complete_calls(from.node(), received.replies);
             from.push_or_delay(Service::Order, &receipt, may_delay);
         };
-        plant!(ReleasesBeforeSync, {
+        inject_bug!(ReleasesBeforeSync, {
             release();
             return Ok(());
         });
@@ -41,10 +41,10 @@ impl Follower {
 
     /// Returns `true` only if this replica has all that the stream has brought of a term (E3).
     fn is_in_sync(&mut self, (partition, term): (PartitionId, Term)) -> bool {
-        plant!(ReleasesOutOfSync, return true);
+        inject_bug!(ReleasesOutOfSync, return true);
         let (engine, committed) = (&self.source.replication.engine, Committed::All);
         let is_current = |id| {
-            (engine.try_copy_of(id)).is_some_and(|it| Permit { term, committed }.is_current(&it))
+            (engine.try_replica_of(id)).is_some_and(|it| Permit { term, committed }.is_current(&it))
         };
         let store = engine.store();
         if !term.is_grouped() {

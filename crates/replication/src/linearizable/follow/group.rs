@@ -1,24 +1,24 @@
 //! Takes in the records of a group's leader that have a section for each partition.
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_base::test_hooks::{self, FastPath};
 use coterie_disk::wal::LogOffset;
 use coterie_engine::records::sections::{self, Section};
 use coterie_engine::{Change, MANY, START, StartBody, TakesLong};
-use coterie_protocol::{Actor, Epoch};
+use coterie_protocol::{Epoch, Incarnation};
 
 use super::{Follower, news_of};
 use crate::wire::Malformed;
-use crate::wire::linearizable::{Item, News};
+use crate::wire::linearizable::{Item, ReplicaStatus};
 
 impl Follower {
     /// Takes in an item for several partitions. Returns the end of its last record in the own log.
     pub(super) async fn take_sections(
         &mut self,
-        (from, epoch): (Actor, Epoch),
+        (from, epoch): (Incarnation, Epoch),
         (batch, item): (&Bytes, Item<'_>),
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         match item {
             Item::Start { end, body, .. } => self.take_starts(epoch, end, body, news).await,
@@ -49,7 +49,7 @@ impl Follower {
         epoch: Epoch,
         end: LogOffset,
         body: &[u8],
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let partitions = self.source.replication.engine.store().layout();
         // All waits come first: between two of the starts, this node could not take over.
@@ -76,9 +76,9 @@ impl Follower {
         if engine.would_become_partial(&starts) && test_hooks::has_fast_path(FastPath::WholeReplay)
         {
             for (partition, _) in starts {
-                let copy = engine.copy_of(partition);
-                if copy.promised() == term {
-                    replication.ordered.leaders.heard(partition, term);
+                let copy = engine.replica_of(partition);
+                if copy.voted_term() == term {
+                    replication.linearizable.leaders.heard(partition, term);
                 }
                 news.push(news_of(partition, &copy));
             }
@@ -96,7 +96,7 @@ impl Follower {
         epoch: Epoch,
         record: Change,
         (batch, payload): (&Bytes, &[u8]),
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let followed = match self
             .source
@@ -111,7 +111,7 @@ impl Follower {
                     self.source.replication.engine.clone(),
                     batch.slice_ref(payload),
                 );
-                aside(move || engine.follow_long_sections(record, &payload)).await
+                offload(move || engine.follow_long_sections(record, &payload)).await
             }
         };
         let mut followed = followed.map_err(|_| Malformed)?;
@@ -144,8 +144,8 @@ impl Follower {
 
     /// Puts a partition that is out of sync before any news of its group, so that the leader does not count this node while
     /// there is one (G4). It is the one with the latest vote, which may end the leader's term.
-    pub(super) fn add_group_news(&self, news: &mut Vec<News>) {
-        if !news.iter().any(|it| it.promised.is_grouped()) {
+    pub(super) fn add_group_news(&self, news: &mut Vec<ReplicaStatus>) {
+        if !news.iter().any(|it| it.voted_term.is_grouped()) {
             return;
         }
         let replication = &self.source.replication;
@@ -154,8 +154,8 @@ impl Follower {
             .store()
             .ids()
             .filter(|id| replication.holds(*id));
-        let all = held.map(|id| news_of(id, &replication.engine.copy_of(id)));
-        if let Some(apart) = all.filter(|it| !it.in_step).max_by_key(|it| it.promised) {
+        let all = held.map(|id| news_of(id, &replication.engine.replica_of(id)));
+        if let Some(apart) = all.filter(|it| !it.in_sync).max_by_key(|it| it.voted_term) {
             news.insert(0, apart);
         }
     }

@@ -14,14 +14,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{Inbound, Service};
+use coterie_consensus::{Joined, ReplicaState, Term};
 use coterie_disk::wal::{Durability, LogOffset};
 use coterie_engine::tiering::preloading::{Missing, Window};
 use coterie_engine::{Change, MANY, NotJoined, StartBody, TakesLong};
-use coterie_order::{Joined, PartitionCopy, Term};
-use coterie_protocol::{Actor, Epoch, NodeId, PartitionId, Version};
-use coterie_store::{Half, PREFETCH_KEYS};
+use coterie_protocol::{Epoch, Incarnation, NodeId, PartitionId, Version};
+use coterie_store::{ConsistencyMode, PREFETCH_KEYS};
 
 use super::ReadIndex;
 use super::parts::{self, Added, Parts};
@@ -29,7 +29,7 @@ use crate::commit::barrier::Local;
 use crate::streams::intake::{Intake, Message, Source, Taken};
 use crate::wire::Malformed;
 use crate::wire::compression::expand;
-use crate::wire::linearizable::{self, Batch, Item, News};
+use crate::wire::linearizable::{self, Batch, Item, ReplicaStatus};
 
 /// Interval at which it is looked whether more parts of a batch can come.
 const PARTS_LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -52,16 +52,16 @@ pub(crate) struct Follower {
     group_in_sync: Option<(Term, u64)>,
 }
 
-fn news_of(partition: PartitionId, copy: &PartitionCopy) -> News {
-    News {
+fn news_of(partition: PartitionId, copy: &ReplicaState) -> ReplicaStatus {
+    ReplicaStatus {
         partition,
-        promised: copy.promised(),
-        in_step: copy.is_in_step(),
+        voted_term: copy.voted_term(),
+        in_sync: copy.is_in_sync(),
     }
 }
 
 impl Intake for Follower {
-    const HALF: Half = Half::Ordered;
+    const HALF: ConsistencyMode = ConsistencyMode::Linearizable;
 
     fn new(source: Source) -> Self {
         Follower {
@@ -86,12 +86,16 @@ impl Intake for Follower {
         }
         let mut news = Vec::new();
         for partition in engine.store().ids() {
-            let copy = engine.copy_of(partition);
-            if copy.promised() > Term::ZERO {
+            let copy = engine.replica_of(partition);
+            if copy.voted_term() > Term::ZERO {
                 news.push(news_of(partition, &copy));
             }
         }
-        replication.ordered.caught_up_streams.lock().remove(&from);
+        replication
+            .linearizable
+            .caught_up_streams
+            .lock()
+            .remove(&from);
         self.filled.clear();
         self.parts = Parts::default();
         self.is_caught_up = false;
@@ -113,17 +117,19 @@ impl Intake for Follower {
                 return Ok(());
             }
             Added::Last(slices) => parts::join(replication.engine.log(), slices).await.into(),
-            Added::Reference(id, front) => match replication.ordered.precopies.take(id, &front) {
-                Some(batch) => batch,
-                None => {
-                    self.source.disconnect();
-                    return Ok(());
+            Added::Reference(id, front) => {
+                match replication.linearizable.precopies.take(id, &front) {
+                    Some(batch) => batch,
+                    None => {
+                        self.source.disconnect();
+                        return Ok(());
+                    }
                 }
-            },
+            }
         };
         let _reserved = replication.reserve_received(batch.len());
         Box::pin(self.take_batch(from, &batch)).await?;
-        aside(|| drop(batch)).await;
+        offload(|| drop(batch)).await;
         Ok(())
     }
 
@@ -153,7 +159,7 @@ impl Follower {
         let replication = self.source.replication.clone();
         let engine = &replication.engine;
         let mut batch = Batch::new(body)?;
-        if !from.is_open() && !self.follows(batch.actor) {
+        if !from.is_open() && !self.follows(batch.incarnation) {
             // Refusing the backlog of a dead leader change by change would delay the stream of its successor.
             self.source.end();
             return Ok(());
@@ -171,14 +177,15 @@ impl Follower {
         if let Some(replies) = batch.take_early_replies() {
             return self.take_early_replies(from, &body.slice_ref(replies), may_delay);
         }
-        let (actor, end, about, epoch) = (batch.actor, batch.end, batch.about, batch.epoch);
+        let (incarnation, end, about, epoch) =
+            (batch.incarnation, batch.end, batch.about, batch.epoch);
         if about.gap {
             for partition in engine.store().ids() {
                 self.await_backlog(partition).await;
             }
             // It takes every lock, and a long command may need this thread before it releases its own.
             let engine = engine.clone();
-            aside(move || engine.miss_changes_of(actor)).await;
+            offload(move || engine.miss_changes_of(incarnation)).await;
         }
         let own_sync = replication.durability() == Durability::Always;
         let (mut news, mut local) = (Vec::new(), Local::default());
@@ -234,7 +241,7 @@ impl Follower {
                 } else {
                     // It may be a single append that waits for the disk or for memory.
                     let log = engine.log().clone();
-                    aside(move || log.block_for_append()).await;
+                    offload(move || log.block_for_append()).await;
                 }
             }
             if engine.log().room(body.len()).is_err() {
@@ -242,25 +249,28 @@ impl Follower {
             }
             let logged = match item.partition() {
                 MANY => {
-                    self.take_sections((actor, epoch), (body, item), &mut news)
+                    self.take_sections((incarnation, epoch), (body, item), &mut news)
                         .await?
                 }
-                _ => self.take((actor, epoch), (body, item), &mut news).await?,
+                _ => {
+                    self.take((incarnation, epoch), (body, item), &mut news)
+                        .await?
+                }
             };
             *mark = (*mark).max(logged);
         }
-        (replication.ordered.followed_changes).fetch_add(changes, Relaxed);
+        (replication.linearizable.followed_changes).fetch_add(changes, Relaxed);
         if about.caught_up {
             self.is_caught_up = true;
             replication
-                .ordered
+                .linearizable
                 .caught_up_streams
                 .lock()
                 .insert(from.node());
         }
         // Among more than three, this replica and an earlier leader may both have had no part in the election. After a
         // power loss, it must not go back to that leader and count as having caught up (R11).
-        let has_many = |it: &News| {
+        let has_many = |it: &ReplicaStatus| {
             replication
                 .routes()
                 .route(it.partition)
@@ -269,14 +279,14 @@ impl Follower {
                 .count_ones()
                 > 3
         };
-        if news.iter().any(|it| it.in_step && has_many(it)) {
+        if news.iter().any(|it| it.in_sync && has_many(it)) {
             local.synced = Some(engine.log().appended());
         }
         self.add_group_news(&mut news);
         let acknowledgement = (Service::Changes, linearizable::acknowledgement(end, &news));
         let taken = Taken {
             from: from.clone(),
-            actor,
+            incarnation,
             end,
             local,
             acknowledgement,
@@ -287,19 +297,19 @@ impl Follower {
     }
 
     /// Returns whether this node's last vote in any partition was for a leader.
-    fn follows(&self, leader: Actor) -> bool {
+    fn follows(&self, leader: Incarnation) -> bool {
         let store = self.source.replication.engine.store();
         store
             .ids()
-            .any(|id| store.promised(id).0.leader() == leader)
+            .any(|id| store.voted_term(id).0.leader() == leader)
     }
 
     /// Takes in an item of a batch, on another thread if that takes long. Returns the end of its record in the own log.
     async fn take(
         &mut self,
-        (actor, epoch): (Actor, Epoch),
+        (incarnation, epoch): (Incarnation, Epoch),
         (batch, item): (&Bytes, Item<'_>),
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let (engine, partition) = (&self.source.replication.engine, item.partition());
         if partition.0 >= engine.store().layout().count() {
@@ -317,7 +327,7 @@ impl Follower {
                 ..
             } => {
                 let change = Change {
-                    from: actor,
+                    from: incarnation,
                     end,
                     everywhere: self.everywhere,
                     version,
@@ -329,7 +339,8 @@ impl Follower {
                     Some(filled) => {
                         let filled = (filled.term, filled.next);
                         let effects = batch.slice_ref(effects);
-                        Box::pin(self.take_while_filled(change, effects, filled, news)).await
+                        Box::pin(self.take_during_snapshot_transfer(change, effects, filled, news))
+                            .await
                     }
                 }
             }
@@ -340,25 +351,27 @@ impl Follower {
             Item::Modes {
                 end, version, body, ..
             } if end > LogOffset::ZERO => {
-                self.change_over(actor, (end, version), partition, body, news)
+                self.change_over(incarnation, (end, version), partition, body, news)
                     .await
             }
             Item::Modes { body, .. } => self.copy_modes(partition, body),
             Item::Fill(_, term) => {
-                self.begin_filling((epoch, partition), term, news);
+                self.begin_snapshot_transfer((epoch, partition), term, news);
                 Box::pin(self.delete_diverged(partition)).await
             }
-            Item::Piece {
+            Item::SnapshotChunk {
                 term,
                 database,
                 range,
                 block,
                 ..
             } => {
-                let piece = (database, range, batch.slice_ref(block));
-                self.take_piece(partition, term, piece).await
+                let chunk = (database, range, batch.slice_ref(block));
+                self.take_chunk(partition, term, chunk).await
             }
-            Item::Filled(_, position) => Ok(Some(self.end_filling(partition, position, news))),
+            Item::Filled(_, position) => {
+                Ok(Some(self.end_snapshot_transfer(partition, position, news)))
+            }
         }
     }
 
@@ -376,7 +389,7 @@ impl Follower {
         &mut self,
         change: Change,
         (batch, effects): (&Bytes, &[u8]),
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let logged = match self.source.replication.engine.follow_short(change, effects) {
             Ok(logged) => logged.map_err(|_| Malformed)?,
@@ -384,8 +397,8 @@ impl Follower {
         };
         if logged.is_none() {
             // An earlier leader must know that the copy goes on without its changes.
-            let copy = self.source.replication.engine.copy_of(change.partition);
-            if !copy.is_in_step() || copy.promised().leader() != change.from {
+            let copy = self.source.replication.engine.replica_of(change.partition);
+            if !copy.is_in_sync() || copy.voted_term().leader() != change.from {
                 news.push(news_of(change.partition, &copy));
             }
         }
@@ -412,18 +425,18 @@ impl Follower {
         if has_stubs && let Ok(logged) = engine.follow_short(change, &effects) {
             return logged.map_err(|_| Malformed);
         }
-        let logged = aside(move || replication.engine.follow_long(change, &effects));
+        let logged = offload(move || replication.engine.follow_long(change, &effects));
         logged.await.map_err(|_| Malformed)
     }
 
     /// Takes in that the leader has changed databases over. Returns the end of the record in the own log.
     async fn change_over(
         &mut self,
-        actor: Actor,
+        incarnation: Incarnation,
         change: (LogOffset, Version),
         partition: PartitionId,
         body: &[u8],
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let engine = self.source.replication.engine.clone();
         if self.filled.remove(&partition).is_some() {
@@ -433,9 +446,9 @@ impl Follower {
         }
         let body = body.to_vec();
         // It walks over all their keys.
-        let followed = aside(move || {
-            let logged = engine.follow_modes(actor, change, partition, &body);
-            (logged, news_of(partition, &engine.copy_of(partition)))
+        let followed = offload(move || {
+            let logged = engine.follow_modes(incarnation, change, partition, &body);
+            (logged, news_of(partition, &engine.replica_of(partition)))
         });
         let (logged, told) = followed.await;
         news.push(told);
@@ -446,7 +459,7 @@ impl Follower {
     /// Returns whether a batch was sent for an earlier move of a partition to this node. It must not bring the copy in step,
     /// since the stream goes on without the changes between the two moves.
     fn is_outdated(&self, (epoch, partition): (Epoch, PartitionId)) -> bool {
-        coterie_base::test_hooks::plant!(TakesEarlierMove, return false);
+        coterie_base::test_hooks::inject_bug!(TakesEarlierMove, return false);
         let store = self.source.replication.engine.store();
         store.lock(partition).joined_since() > epoch
     }
@@ -457,15 +470,15 @@ impl Follower {
         sent @ (_, partition): (Epoch, PartitionId),
         end: LogOffset,
         start: &StartBody,
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let replication = &self.source.replication;
         let engine = &replication.engine;
         replication.give_way_to(partition, start.term);
         if self.is_outdated(sent) {
             // Its leader hears that the copy is apart in this term, or of a later one.
-            let _ = engine.promise(partition, start.term);
-            news.push(news_of(partition, &engine.copy_of(partition)));
+            let _ = engine.vote_for(partition, start.term);
+            news.push(news_of(partition, &engine.replica_of(partition)));
             return Ok(None);
         }
         let joined = engine.join_term(partition, start, end);
@@ -477,14 +490,17 @@ impl Follower {
             engine.forget(partition, Epoch(u64::MAX));
         }
         if joined.is_ok() {
-            replication.ordered.leaders.heard(partition, start.term);
+            replication
+                .linearizable
+                .leaders
+                .heard(partition, start.term);
         }
         if self.is_caught_up {
             engine.caught_up(partition, start.term);
         }
         if joined != Ok(Joined::Known) {
             self.filled.remove(&partition);
-            news.push(news_of(partition, &engine.copy_of(partition)));
+            news.push(news_of(partition, &engine.replica_of(partition)));
         }
         Ok(Some(engine.log().appended()))
     }

@@ -4,7 +4,7 @@
 //! replica under its lock. The thread stops at the first change that is not taken, so it leaves no gap behind a fence.
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::tiering::preloading::Window;
 use coterie_engine::{Change, Engine, MANY};
@@ -54,7 +54,7 @@ impl Follower {
             return Applied::of(&changes, (count.unwrap_or(0), logged));
         }
         let (engine, body) = (engine.clone(), body.clone());
-        aside(move || {
+        offload(move || {
             let changes = leading_changes(&body);
             Applied::of(&changes, apply_leading(&engine, &changes, body.len()))
         })
@@ -112,7 +112,7 @@ fn leading_changes(body: &[u8]) -> Vec<(Change, &[u8])> {
     let Ok(batch) = Batch::new(body) else {
         return Vec::new();
     };
-    let (from, everywhere) = (batch.actor, batch.about.everywhere);
+    let (from, everywhere) = (batch.incarnation, batch.about.everywhere);
     let mut changes = Vec::with_capacity(body.len().min(BATCH_BYTES) / (4 * CHANGE_HEAD_BYTES));
     changes.extend(batch.map_while(|item| match item {
         Ok(Item::Change {

@@ -27,7 +27,7 @@ impl Follower {
         tracing::warn!(
             "replication to this node is paused, because its disk and its memory are full"
         );
-        let paused = &self.source.replication.ordered.symptoms.paused_streams;
+        let paused = &self.source.replication.linearizable.symptoms.paused_streams;
         paused.fetch_add(1, Relaxed);
         while self.must_pause() {
             tokio::time::sleep(CHECK_EVERY).await;
@@ -54,6 +54,6 @@ pub(super) fn adds_data(item: Item<'_>) -> bool {
         Item::Change {
             database, effects, ..
         } => writes(database, effects),
-        _ => matches!(item, Item::Piece { .. }),
+        _ => matches!(item, Item::SnapshotChunk { .. }),
     }
 }

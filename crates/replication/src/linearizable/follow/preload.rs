@@ -46,7 +46,7 @@ fn add_start(engine: &Engine, missing: &mut Missing, id: PartitionId, body: &[u8
     else {
         return;
     };
-    for change in start.changes_after(engine.copy_of(id).position()) {
+    for change in start.changes_after(engine.replica_of(id).position()) {
         if missing.is_large() {
             break;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
 use coterie_engine::tiering::preloading::Window;
@@ -13,7 +13,7 @@ use coterie_store::PREFETCH_KEYS;
 use super::{Follower, news_of};
 use crate::linearizable::resync::wire::{Action, Step, begin_replay, read_steps};
 use crate::wire::Malformed;
-use crate::wire::linearizable::News;
+use crate::wire::linearizable::ReplicaStatus;
 
 /// How far the steps of a batch were applied.
 enum Progress {
@@ -34,9 +34,9 @@ impl Follower {
         &mut self,
         epoch: Epoch,
         steps: Bytes,
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<bool, Malformed> {
-        let replays = &self.source.replication.ordered.replays;
+        let replays = &self.source.replication.linearizable.replays;
         let (mut first, mut delays_votes) = (0, begin_replay(&steps).then(|| Arc::clone(replays)));
         loop {
             let (engine, steps, mut told) = (
@@ -45,7 +45,8 @@ impl Follower {
                 Vec::new(),
             );
             let (progress, told) =
-                aside(move || (apply_all(&engine, epoch, (&steps, first), &mut told), told)).await;
+                offload(move || (apply_all(&engine, epoch, (&steps, first), &mut told), told))
+                    .await;
             news.extend(told);
             match progress? {
                 Progress::Done => return Ok(true),
@@ -67,7 +68,7 @@ fn apply_all(
     engine: &Engine,
     epoch: Epoch,
     (steps, first): (&[u8], usize),
-    news: &mut Vec<News>,
+    news: &mut Vec<ReplicaStatus>,
 ) -> Result<Progress, Malformed> {
     coterie_base::allocator::arena::join();
     let steps = read_steps(steps, engine.store().layout().count())?;
@@ -92,8 +93,8 @@ fn apply_all(
         }
         let is_applied = apply(engine, epoch, partition, step)?;
         if !is_applied || matches!(step.action, Action::Rewind(_) | Action::Finish) {
-            let copy = engine.copy_of(partition);
-            if !is_applied && copy.promised() <= step.term {
+            let copy = engine.replica_of(partition);
+            if !is_applied && copy.voted_term() <= step.term {
                 return Ok(Progress::Refused);
             }
             news.push(news_of(partition, &copy));
@@ -124,7 +125,7 @@ fn apply(
             .replay(partition, term, &change)
             .map_err(|_| Malformed)?,
         Action::Restore => {
-            let logged = engine.take_piece(partition, term, (0, 0), change.effects);
+            let logged = engine.take_chunk(partition, term, (0, 0), change.effects);
             logged.map_err(|_| Malformed)?.is_some()
         }
         Action::Finish => {
@@ -140,7 +141,7 @@ fn apply(
                 Some((term, &|_| true)),
             );
             logged.map_err(|_| Malformed)?.is_some()
-                && engine.end_filling(partition, change.position)
+                && engine.end_snapshot_transfer(partition, change.position)
         }
     })
 }

@@ -1,18 +1,18 @@
 //! Takes in the keys with which a leader fills a copy, and its changes meanwhile.
 
 use bytes::Bytes;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
 use coterie_engine::linearizable::salvage::has_damage;
 use coterie_engine::tiering::preloading::edits;
-use coterie_engine::{Change, Engine, LONG_PIECE_BYTES, continues_module, has_part};
-use coterie_order::{Position, Term};
+use coterie_engine::{Change, Engine, LONG_CHUNK_BYTES, continues_module, has_part};
 use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
 use coterie_store::effect::Effects;
 
 use super::{Follower, news_of};
 use crate::wire::Malformed;
-use crate::wire::linearizable::News;
+use crate::wire::linearizable::ReplicaStatus;
 
 /// The state of a copy's full resynchronization.
 #[derive(Clone, Copy)]
@@ -26,11 +26,11 @@ pub(super) struct Filled {
 
 impl Follower {
     /// Begins the full resynchronization of a copy for the leader of a term.
-    pub(super) fn begin_filling(
+    pub(super) fn begin_snapshot_transfer(
         &mut self,
         sent @ (_, partition): (Epoch, PartitionId),
         term: Term,
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) {
         let replication = &self.source.replication;
         if self.is_outdated(sent) || !replication.holds(partition) {
@@ -38,7 +38,7 @@ impl Follower {
             return;
         }
         replication.give_way_to(partition, term);
-        match replication.engine.begin_filling(partition, term) {
+        match replication.engine.begin_snapshot_transfer(partition, term) {
             // The new move has begun just now.
             Ok(()) if self.is_outdated(sent) => self.source.disconnect(),
             Ok(()) => {
@@ -46,7 +46,10 @@ impl Follower {
                 let next = (DatabaseId(0), 0);
                 self.filled.insert(partition, Filled { term, next, latest });
             }
-            Err(_) => news.push(news_of(partition, &replication.engine.copy_of(partition))),
+            Err(_) => news.push(news_of(
+                partition,
+                &replication.engine.replica_of(partition),
+            )),
         }
     }
 
@@ -80,12 +83,12 @@ impl Follower {
     }
 
     /// Takes in a change of a copy that is being filled, as far as that has its keys.
-    pub(super) async fn take_while_filled(
+    pub(super) async fn take_during_snapshot_transfer(
         &mut self,
         change: Change,
         effects: Bytes,
         (term, filled): (Term, (DatabaseId, u64)),
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let (partition, bytes) = (change.partition, effects.len());
         let store = self.source.replication.engine.store();
@@ -108,7 +111,7 @@ impl Follower {
         if logged.is_none() {
             // Another leader fills it by now.
             self.filled.remove(&partition);
-            let copy = self.source.replication.engine.copy_of(partition);
+            let copy = self.source.replication.engine.replica_of(partition);
             news.push(news_of(partition, &copy));
         }
         Ok(logged)
@@ -124,12 +127,12 @@ impl Follower {
     ) -> R {
         self.await_backlog(partition).await;
         let engine = self.source.replication.engine.clone();
-        if bytes > LONG_PIECE_BYTES {
+        if bytes > LONG_CHUNK_BYTES {
             self.source.acknowledge().await;
         } else if !may_block {
             return work(&engine);
         }
-        aside(move || {
+        offload(move || {
             coterie_base::allocator::arena::join();
             work(&engine)
         })
@@ -153,13 +156,13 @@ impl Follower {
                 .long_commands()
                 .holds(partition)
             || range.0 == range.1 && continues_module(&block);
-        let take = move |engine: &Engine| engine.take_piece(partition, term, range, &block);
+        let take = move |engine: &Engine| engine.take_chunk(partition, term, range, &block);
         let logged = self.fill(partition, bytes, may_block, take).await;
         logged.map_err(|_| Malformed)
     }
 
     /// Takes in the keys of a database from one position up to another, for a copy that is being filled.
-    pub(super) async fn take_piece(
+    pub(super) async fn take_chunk(
         &mut self,
         partition: PartitionId,
         term: Term,
@@ -174,8 +177,8 @@ impl Follower {
             self.source.acknowledge().await;
             let engine = self.source.replication.engine.clone();
             let own = (partition, filled.latest);
-            let pieces = aside(move || engine.salvage(own, database, (range, &block))).await;
-            for (range, block) in pieces {
+            let chunks = offload(move || engine.salvage(own, database, (range, &block))).await;
+            for (range, block) in chunks {
                 self.source.wait_for_room(block.len()).await;
                 logged = self.replace((partition, term), range, block.into()).await?;
             }
@@ -193,22 +196,22 @@ impl Follower {
     }
 
     /// Takes in that a copy is whole at a position. Returns the end of the own log.
-    pub(super) fn end_filling(
+    pub(super) fn end_snapshot_transfer(
         &mut self,
         partition: PartitionId,
         position: Position,
-        news: &mut Vec<News>,
+        news: &mut Vec<ReplicaStatus>,
     ) -> LogOffset {
         let engine = &self.source.replication.engine;
         engine.caught_up(partition, position.term);
         if self.filled.remove(&partition).is_some()
-            && !engine.end_filling(partition, position)
-            && engine.copy_of(partition).promised() == position.term
+            && !engine.end_snapshot_transfer(partition, position)
+            && engine.replica_of(partition).voted_term() == position.term
         {
             // It was emptied meanwhile. The leader finds that out when it connects again.
             self.source.disconnect();
         }
-        news.push(news_of(partition, &engine.copy_of(partition)));
+        news.push(news_of(partition, &engine.replica_of(partition)));
         engine.log().appended()
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use coterie_base::lock::Mutex;
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{CallId, Inbound};
 use coterie_disk::wal::MAX_PAYLOAD;
 use coterie_protocol::NodeId;
@@ -142,7 +142,7 @@ impl Precopies {
         }
         let unused = self.all.lock().remove(&id);
         if let Some(unused) = unused {
-            aside(|| drop(unused)).await;
+            offload(|| drop(unused)).await;
         }
     }
 }
@@ -155,11 +155,11 @@ impl Replication {
             return from.close();
         };
         let id = slice.id;
-        if slice.offset == 0 && self.ordered.precopies.begin(from.node(), id) {
+        if slice.offset == 0 && self.linearizable.precopies.begin(from.node(), id) {
             let replication = self.clone();
-            tokio::spawn(async move { replication.ordered.precopies.expire(id).await });
+            tokio::spawn(async move { replication.linearizable.precopies.expire(id).await });
         }
-        match self.ordered.precopies.add(slice) {
+        match self.linearizable.precopies.add(slice) {
             Added::Refused => from.reply(call, &REFUSED),
             Added::Taken => from.reply(call, &TAKEN),
             Added::Last(slices) => {
@@ -185,8 +185,8 @@ impl Replication {
         let batch = parts::join(&log, slices).await;
         let bytes = batch.len();
         wait_for_room(self, bytes).await;
-        aside(move || log.prefault(bytes)).await;
-        self.ordered.precopies.complete(id, batch)
+        offload(move || log.prefault(bytes)).await;
+        self.linearizable.precopies.complete(id, batch)
     }
 }
 

@@ -143,7 +143,7 @@ impl Precopier for Replication {
         let (recipients, sent_at) = (transfer.recipients, Instant::now());
         Box::new(move |version| {
             for Recipient { peer, .. } in recipients {
-                peer.ordered.precopies.add(Payload {
+                peer.linearizable.precopies.add(Payload {
                     id,
                     record: (partition, version, bytes),
                     sent_at,

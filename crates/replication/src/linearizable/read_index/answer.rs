@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
 use coterie_base::clock::now_ns;
+use coterie_consensus::{Committed, NodeSet, Permit, Term, commit_offset};
 use coterie_disk::wal::LogOffset;
-use coterie_order::{Committed, NodeSet, Permit, Term, commit_offset};
 use coterie_protocol::PartitionId;
 
 use super::ReadIndex;
@@ -17,8 +17,8 @@ impl Replication {
     /// Passes a request to the stream that answers it. `body` follows the first byte.
     pub(crate) fn read_index_requested(&self, follower: &Peer, body: &[u8]) {
         if let Ok(number) = Reader::new(body).u64() {
-            (follower.ordered.read_request).fetch_max(number, Ordering::AcqRel);
-            follower.ordered.notify();
+            (follower.linearizable.read_request).fetch_max(number, Ordering::AcqRel);
+            follower.linearizable.notify();
         }
     }
 
@@ -70,10 +70,10 @@ impl Replication {
         acknowledged: &[(NodeSet, LogOffset)],
         now_ns: u64,
     ) -> Option<Permit> {
-        let leaders = &self.ordered.leaders;
+        let leaders = &self.linearizable.leaders;
         let term = leaders.term(partition);
         let is_led = leaders.is_ready(partition)
-            && self.engine.store().promised(partition) == (term, true)
+            && self.engine.store().voted_term(partition) == (term, true)
             && leaders.started_at(partition) <= sent;
         let is_followed = || {
             route.all_holders() & follower.bit() != 0
@@ -98,7 +98,7 @@ impl Replication {
         let marks = peers
             .iter()
             .skip(1)
-            .map(|it| (it, it.ordered.acknowledged()));
+            .map(|it| (it, it.linearizable.acknowledged()));
         let in_sync = marks.filter(|(peer, _)| peer.lacks.is_empty());
         let mut all = Vec::from_iter(in_sync.map(|(peer, offset)| (peer.bit(), offset)));
         all.sort_unstable_by_key(|(_, offset)| Reverse(*offset));

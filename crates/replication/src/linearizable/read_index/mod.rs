@@ -1,4 +1,4 @@
-//! Lets followers answer linearizable reads. `crates/order/src/reads.rs` has the rules.
+//! Lets followers answer linearizable reads. `crates/consensus/src/reads.rs` has the rules.
 //!
 //! A follower sends a numbered request for all reads that have arrived. Its leader answers in its log stream, behind all that it
 //! has logged so far, so whoever has the answer has applied all that.
@@ -6,7 +6,7 @@
 mod answer;
 mod request;
 
-use coterie_order::{Committed, Permit, Term};
+use coterie_consensus::{Committed, Permit, Term};
 use coterie_protocol::PartitionId;
 
 use crate::commit::waiters::Ticket;
@@ -34,7 +34,7 @@ impl ReadIndex {
     /// Returns whether it was requested after a ticket was drawn (F1).
     #[inline]
     pub fn serves(&self, ticket: Ticket) -> bool {
-        coterie_base::test_hooks::plant!(ReusesReadIndex, return true);
+        coterie_base::test_hooks::inject_bug!(ReusesReadIndex, return true);
         self.number >= ticket.0
     }
 

@@ -68,7 +68,7 @@ impl ReadRequests {
 impl Replication {
     /// Draws a ticket for the reads that have arrived.
     pub fn read_ticket(&self) -> Ticket {
-        Ticket(self.ordered.read_requests.load(Ordering::SeqCst) + 1)
+        Ticket(self.linearizable.read_requests.load(Ordering::SeqCst) + 1)
     }
 
     /// Looks for a leader's read index.
@@ -113,10 +113,14 @@ impl Replication {
         if state.wanted <= state.sent || leader.read_index.is_over(Ticket(state.wanted)) {
             return;
         }
-        state.sent = self.ordered.read_requests.fetch_add(1, Ordering::SeqCst) + 1;
+        state.sent = self
+            .linearizable
+            .read_requests
+            .fetch_add(1, Ordering::SeqCst)
+            + 1;
         let mut request = [REQUEST; 9];
         request[1..].copy_from_slice(&state.sent.to_le_bytes());
-        let is_sent = (self.ordered.followers.connection(leader.id))
+        let is_sent = (self.linearizable.followers.connection(leader.id))
             // Across a one-way network partition, the leader would take the request for a sign that it still reaches this node.
             .filter(|_| leader.link().is_some_and(|it| it.is_responsive()))
             .is_some_and(|it| it.push(Service::Order, &request));
@@ -147,7 +151,7 @@ impl Replication {
     pub(crate) fn give_up_read_index(&self, leader: &Peer) {
         let mut state = leader.read_index.state.lock();
         // A ticket that is given up must not be drawn again.
-        self.ordered
+        self.linearizable
             .read_requests
             .fetch_max(state.wanted, Ordering::SeqCst);
         leader.read_index.give_up(&mut state);

@@ -17,11 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::Link;
+use coterie_consensus::Term;
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
-use coterie_order::Term;
 use coterie_protocol::PartitionId;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -60,7 +60,7 @@ async fn keep_indexed(engine: &Arc<Engine>) {
     loop {
         if !due.is_empty() {
             let engine = engine.clone();
-            due = aside(move || engine.index_positions(due)).await;
+            due = offload(move || engine.index_positions(due)).await;
         }
         // A locked partition can't wait for more writes: its last anchor may be in a segment that is removed before them.
         if due.is_empty() && !log.wait_for_growth(seen).await {
@@ -116,10 +116,10 @@ impl Resync {
 
     fn begin(&mut self, replication: &Arc<Replication>, peer: &Arc<Peer>, link: &Arc<Link>) {
         for partition in peer.lacks.unfilled() {
-            let (term, leads) = replication.engine.store().promised(partition);
+            let (term, leads) = replication.engine.store().voted_term(partition);
             // A question that overtakes the start of the term is declined, which would cause a full resynchronization.
-            let has_start =
-                peer.ordered.acknowledged() >= replication.ordered.leaders.started_at(partition);
+            let has_start = peer.linearizable.acknowledged()
+                >= replication.linearizable.leaders.started_at(partition);
             if leads && has_start && !self.has_failed(partition, term) {
                 self.active.insert(partition, term);
             }
@@ -133,7 +133,7 @@ impl Resync {
         let ((sender, result), peer) = (oneshot::channel(), peer.clone());
         tokio::spawn(async move {
             if sender.send(negotiation.await).is_ok() {
-                peer.ordered.notify();
+                peer.linearizable.notify();
             }
         });
         self.phase = Phase::Negotiating(result);
@@ -157,7 +157,7 @@ impl Resync {
     /// Returns how far the stream may go.
     pub fn limit(&self) -> LogOffset {
         match &self.phase {
-            Phase::Replaying(replay) => replay.next_piece_at().unwrap_or(LogOffset::MAX),
+            Phase::Replaying(replay) => replay.next_chunk_at().unwrap_or(LogOffset::MAX),
             Phase::Idle | Phase::Negotiating(_) => LogOffset::MAX,
         }
     }
@@ -181,7 +181,7 @@ impl Resync {
         body.push(crate::wire::linearizable::STEPS);
         let head = body.len();
         let (finished, replay, body) =
-            aside(move || (replay.advance(stream, &mut body), replay, body)).await;
+            offload(move || (replay.advance(stream, &mut body), replay, body)).await;
         let mut ended = std::mem::replace(&mut self.active, replay.partitions());
         for partition in finished {
             ended.remove(&partition);
@@ -208,8 +208,8 @@ impl Resync {
 mod tests {
     use std::sync::mpsc;
 
+    use coterie_consensus::Position;
     use coterie_engine::{Engine, EngineOptions};
-    use coterie_order::Position;
 
     use super::*;
 
@@ -221,7 +221,7 @@ mod tests {
         engine
             .log()
             .block_for_room(4096, std::time::Duration::from_secs(30));
-        engine.set_ordered(false);
+        engine.begin_linearizable(false);
         let indexed = || {
             let mut guard = engine.store().lock(PartitionId(0));
             let (anchor, _) = guard.log_index().unwrap().find(Position::ZERO).unwrap();

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{CallId, Inbound, Link, Service};
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::LogOffset;
 use coterie_engine::Engine;
-use coterie_order::{Position, Term};
 use coterie_protocol::PartitionId;
 
 use super::replay::Replay;
@@ -37,7 +37,7 @@ pub async fn negotiate(
             .call(Service::Order, &wire::question(&question))
             .await?;
         let engine = replication.engine.clone();
-        let (common, open) = aside(move || compare(&engine, &question, &answer)).await?;
+        let (common, open) = offload(move || compare(&engine, &question, &answer)).await?;
         agreed.extend(common);
         question = open;
         if question.is_empty() {
@@ -45,7 +45,7 @@ pub async fn negotiate(
         }
     }
     let limit_ms = replication.clock.now_ms() + replication.max_drift_ms.load(Ordering::Relaxed);
-    aside(move || {
+    offload(move || {
         agreed.retain(|id, replica| replication.engine.reach_time_of(*id, replica, limit_ms));
         Ok(Box::new(Replay::new(replication, &terms, agreed)?))
     })
@@ -80,7 +80,7 @@ pub fn answer(engine: Arc<Engine>, from: Arc<Inbound>, call: CallId, body: &[u8]
         return from.close();
     };
     tokio::spawn(async move {
-        let answer = aside(move || wire::answer(&engine.divergences(&question))).await;
+        let answer = offload(move || wire::answer(&engine.divergences(&question))).await;
         from.reply(call, &answer);
     });
 }

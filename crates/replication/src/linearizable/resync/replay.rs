@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_base::working_memory::{Consumer, Reservation};
+use coterie_consensus::Term;
 use coterie_disk::wal::{LogOffset, TailError};
-use coterie_engine::Piece;
+use coterie_engine::SnapshotChunk;
 use coterie_engine::linearizable::deferred::{Deferred, OnDamage};
 use coterie_engine::linearizable::history::History;
 use coterie_engine::linearizable::resync::Divergence;
 use coterie_engine::records::payloads::LoggedChange;
-use coterie_order::Term;
 use coterie_protocol::PartitionId;
 use coterie_store::effect::Effects;
 use coterie_store::linearizable::divergence::DIVERGED_BYTES_MAX;
@@ -62,7 +62,7 @@ pub struct Replay {
     /// Memory left for further diverged keys, in bytes.
     budget: usize,
     /// Pieces that wait for the changes before them.
-    pieces: VecDeque<(PartitionId, Piece, Deferred)>,
+    chunks: VecDeque<(PartitionId, SnapshotChunk, Deferred)>,
     /// The steps so far, for as long as they may still become one batch (G6).
     withheld: Option<Vec<u8>>,
     /// For those, or for the latest batch.
@@ -79,7 +79,7 @@ impl Replay {
         let history = replication
             .engine
             .history(agreed.iter().map(|(id, it)| (*id, it.base)))?;
-        let (engine, leaders) = (&replication.engine, &replication.ordered.leaders);
+        let (engine, leaders) = (&replication.engine, &replication.linearizable.leaders);
         let (unread, data) = (
             engine.log_bytes_since(history.offset()),
             engine.store().allocated_bytes() as u64
@@ -109,7 +109,7 @@ impl Replay {
             is_begun: false,
             keys_known_at: replication.engine.log().appended(),
             budget: DIVERGED_BYTES_MAX,
-            pieces: VecDeque::new(),
+            chunks: VecDeque::new(),
             withheld: is_whole.then(Vec::new),
             reservation: engine.working_memory().reservation(Consumer::Replication),
             replication,
@@ -125,15 +125,15 @@ impl Replay {
     }
 
     /// Returns the offset at which the stream has to wait for the next piece.
-    pub(crate) fn next_piece_at(&self) -> Option<LogOffset> {
-        self.pieces.front().map(|(_, piece, _)| piece.at)
+    pub(crate) fn next_chunk_at(&self) -> Option<LogOffset> {
+        self.chunks.front().map(|(_, chunk, _)| chunk.at)
     }
 
     /// Returns whether it can go on while the stream is at an offset.
     pub fn is_ready(&self, stream: LogOffset) -> bool {
         !self.is_begun
             || self.history.offset() < stream
-            || self.next_piece_at().unwrap_or(self.keys_known_at) <= stream
+            || self.next_chunk_at().unwrap_or(self.keys_known_at) <= stream
     }
 
     /// Appends the next steps, unless they have to wait for the rest. Returns the partitions that they finish. Blocks.
@@ -170,15 +170,15 @@ impl Replay {
         if self.history.offset() < stream || stream < self.keys_known_at {
             return Vec::new();
         }
-        if self.pieces.is_empty() {
-            self.read_pieces();
+        if self.chunks.is_empty() {
+            self.read_chunks();
         }
         let (mut finished, full_at) = (Vec::new(), out.len() + BATCH_BYTES);
-        while let Some((partition, piece, deferred)) =
-            self.pieces.pop_front_if(|(_, it, _)| it.at <= stream)
+        while let Some((partition, chunk, deferred)) =
+            self.chunks.pop_front_if(|(_, it, _)| it.at <= stream)
         {
             let was_deferred = !deferred.is_empty();
-            if self.put_piece(partition, piece, deferred, out) {
+            if self.put_chunk(partition, chunk, deferred, out) {
                 finished.push(partition);
             }
             if was_deferred && out.len() >= full_at {
@@ -192,7 +192,7 @@ impl Replay {
     fn drop_failed(&mut self) {
         let store = self.replication.engine.store();
         self.replicas.retain(|id, it| {
-            store.promised(*id) == (it.term, true) && self.history.position(*id).is_some()
+            store.voted_term(*id) == (it.term, true) && self.history.position(*id).is_some()
         });
     }
 
@@ -229,20 +229,20 @@ impl Replay {
     }
 
     /// Reads a piece of as many partitions as fit into a batch, so that they wait for the log together.
-    fn read_pieces(&mut self) {
+    fn read_chunks(&mut self) {
         let mut bytes = 0;
         for (id, replica) in &mut self.replicas {
             let keys = &mut replica.divergence.keys;
             let before = keys.len();
-            if let Some((piece, deferred)) =
+            if let Some((chunk, deferred)) =
                 self.replication
                     .engine
-                    .piece_of_keys(*id, replica.term, keys)
+                    .chunk_of_keys(*id, replica.term, keys)
             {
                 self.replication.announce(deferred.long_bytes());
                 replica.copied_keys += before - keys.len();
-                bytes += piece.block.len() + piece.operations.as_ref().map_or(0, Vec::len);
-                self.pieces.push_back((*id, piece, deferred));
+                bytes += chunk.block.len() + chunk.operations.as_ref().map_or(0, Vec::len);
+                self.chunks.push_back((*id, chunk, deferred));
             }
             if bytes >= BATCH_BYTES {
                 break;
@@ -251,28 +251,28 @@ impl Replay {
     }
 
     /// Appends the steps of a piece. Returns whether they finish its partition.
-    fn put_piece(
+    fn put_chunk(
         &mut self,
         id: PartitionId,
-        mut piece: Piece,
+        mut chunk: SnapshotChunk,
         mut deferred: Deferred,
         out: &mut Vec<u8>,
     ) -> bool {
-        let is_level = self.history.position(id) == Some(piece.position);
+        let is_level = self.history.position(id) == Some(chunk.position);
         let Some(replica) = self.replicas.remove(&id).filter(|_| is_level) else {
             return false;
         };
         if !deferred.is_empty()
             && let Err(error) =
-                deferred.encode_next(&self.replication.engine, OnDamage::Fail, &mut piece.block)
+                deferred.encode_next(&self.replication.engine, OnDamage::Fail, &mut chunk.block)
         {
             tracing::warn!(partition = %id, %error, "a partial resynchronization can't read a value");
             return false;
         }
         let (block, version, position) = (
-            std::mem::take(&mut piece.block),
-            piece.version,
-            piece.position,
+            std::mem::take(&mut chunk.block),
+            chunk.version,
+            chunk.position,
         );
         let change = |data| LoggedChange {
             version,
@@ -283,16 +283,16 @@ impl Replay {
             put_step((id, replica.term), Action::Restore, change(&block), out);
         }
         if !deferred.is_empty() {
-            self.pieces.push_front((id, piece, deferred));
+            self.chunks.push_front((id, chunk, deferred));
             self.replicas.insert(id, replica);
             return false;
         }
-        let Some(operations) = &piece.operations else {
+        let Some(operations) = &chunk.operations else {
             self.replicas.insert(id, replica);
             return false;
         };
         put_step((id, replica.term), Action::Finish, change(operations), out);
-        let counters = &self.replication.ordered.resyncs;
+        let counters = &self.replication.linearizable.resyncs;
         counters.partial.fetch_add(1, Relaxed);
         counters
             .diverged_keys

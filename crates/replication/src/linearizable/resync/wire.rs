@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use coterie_consensus::{Position, Term};
 use coterie_engine::linearizable::resync::Divergence;
 use coterie_engine::records::payloads::LoggedChange;
-use coterie_order::{Position, Term};
 use coterie_protocol::{DatabaseId, PartitionId, Version};
 use coterie_store::linearizable::divergence::{DIVERGED_BYTES_MAX, DivergedKeys};
 

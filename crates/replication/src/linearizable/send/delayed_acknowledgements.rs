@@ -21,7 +21,7 @@ pub(super) struct Delay {
 impl Sending<'_> {
     /// Marks a complete batch if its acknowledgement may be delayed.
     pub(super) fn offer_delay(&mut self, body: &mut [u8], end: LogOffset) {
-        let has_replies = self.peer.ordered.replies.has_unsent();
+        let has_replies = self.peer.linearizable.replies.has_unsent();
         self.delay.is_allowed = has_replies
             && self.may_go_on_delaying()
             && self.in_flight_bytes + body.len() < SMALL_BYTES
@@ -29,14 +29,14 @@ impl Sending<'_> {
             && !self.replication.transport.is_stretched();
         if self.delay.is_allowed {
             linearizable::allow_delay(body);
-            self.peer.ordered.set_delayed_end(end);
+            self.peer.linearizable.set_delayed_end(end);
         } else {
             self.delay.ends_at = has_replies.then(|| Instant::now() + PAUSE);
         }
     }
 
     fn may_go_on_delaying(&self) -> bool {
-        !self.replication.waiters.thrift.is_awaited()
+        !self.replication.waiters.batching_delay.is_awaited()
             && self.delay.ends_at.is_some_and(|end| Instant::now() < end)
     }
 
@@ -46,8 +46,8 @@ impl Sending<'_> {
 
     /// Sends an empty batch, whose acknowledgement takes the delayed ones along.
     pub(super) async fn end_delay(&mut self) -> Result<(), Ended> {
-        let (mut body, end) = (Vec::new(), self.peer.ordered.delayed_end());
-        linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
+        let (mut body, end) = (Vec::new(), self.peer.linearizable.delayed_end());
+        linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);
         self.send(body, end, About::default(), false).await
     }
 }

@@ -16,10 +16,14 @@ impl Sending<'_> {
     /// Returns whether the growth of the log is not worth a wakeup. A new term or replica notifies the peer.
     pub(super) fn is_dormant(&mut self) -> bool {
         if self.dormant_from().is_none() {
-            let (engine, leaders) = (&self.replication.engine, &self.replication.ordered.leaders);
+            let (engine, leaders) = (
+                &self.replication.engine,
+                &self.replication.linearizable.leaders,
+            );
             let (routes, terms_begun) = (self.replication.routes(), leaders.terms_begun());
-            let is_led =
-                |id| leaders.leads(id) || leaders.is_releasing(id) || engine.store().promised(id).1;
+            let is_led = |id| {
+                leaders.leads(id) || leaders.is_releasing(id) || engine.store().voted_term(id).1
+            };
             let follows =
                 |id: &_| routes.route(*id).all_holders() & self.peer.bit() != 0 && is_led(*id);
             self.followed = (self.followed.into_iter().chain(engine.store().ids())).find(follows);
@@ -40,7 +44,7 @@ impl Sending<'_> {
             from,
         } = *self.dormancy.as_ref()?;
         (epoch == self.replication.routes().epoch
-            && terms_begun == self.replication.ordered.leaders.terms_begun())
+            && terms_begun == self.replication.linearizable.leaders.terms_begun())
         .then_some(from)
     }
 }

@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::transport::{Link, Service};
+use coterie_consensus::Position;
 use coterie_disk::wal::{LogOffset, TailError};
-use coterie_engine::Piece;
-use coterie_order::Position;
-use coterie_protocol::{Actor, PartitionId};
+use coterie_engine::SnapshotChunk;
+use coterie_protocol::{Incarnation, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
 use super::batches::Batches;
@@ -31,10 +31,10 @@ use crate::peers::Peer;
 use crate::streams::intake::QUEUED_BATCHES_MAX;
 use crate::streams::outflow::{self, Ended, RETRY_AFTER, grown, sendable};
 use crate::wire::compression::compress;
-use crate::wire::linearizable::{self, About, Item, News};
+use crate::wire::linearizable::{self, About, Item, ReplicaStatus};
 use delayed_acknowledgements::Delay;
 use dormancy::Dormancy;
-use snapshot_transfer::Filling;
+use snapshot_transfer::SnapshotTransfer;
 
 /// Number of batches under way: as many may wait there from an earlier connection.
 const WINDOW_BATCHES: usize = QUEUED_BATCHES_MAX / 2;
@@ -46,7 +46,7 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
     let mut first_told = HashMap::new();
     let mut sound_from = LogOffset::ZERO;
     loop {
-        let changed = peer.ordered.changed();
+        let changed = peer.linearizable.changed();
         match peer.link().filter(|link| link.is_up()) {
             None => changed.await,
             Some(link) => {
@@ -67,38 +67,40 @@ async fn open(
     replication: &Arc<Replication>,
     peer: &Arc<Peer>,
     link: Arc<Link>,
-    first_told: &mut HashMap<Actor, LogOffset>,
+    first_told: &mut HashMap<Incarnation, LogOffset>,
     sound_from: LogOffset,
 ) -> Result<std::convert::Infallible, Ended> {
-    let Some(actor) = replication.actor() else {
-        peer.ordered.changed().await;
+    let Some(incarnation) = replication.incarnation() else {
+        peer.linearizable.changed().await;
         return Err(Ended::Link);
     };
     let connection = link.connects();
     // The peer gives up its requests when a stream begins, and after a restart it numbers them anew.
-    peer.ordered.read_request.store(0, Relaxed);
-    let answer = link.call(Service::Changes, &actor.0.to_le_bytes()).await?;
+    peer.linearizable.read_request.store(0, Relaxed);
+    let answer = link
+        .call(Service::Changes, &incarnation.0.to_le_bytes())
+        .await?;
     let (mut followed, news) = linearizable::read_acknowledgement(&answer)?;
     let log = replication.engine.log();
     // The first offset that the peer tells is from earlier runs of this node.
-    let earlier = *first_told.entry(actor).or_insert(followed);
+    let earlier = *first_told.entry(incarnation).or_insert(followed);
     if log.started_at() < followed && followed <= earlier {
         // This node has lost the end of its log, and new records have the same places: the peer may have none of them. With
-        // another actor, it can tell again.
+        // another incarnation, it can tell again.
         followed = log.started_at();
         replication.log_lost.notify_one();
     }
     // Batches whose acknowledgements were lost are sent again.
-    let followed = followed.min(log.started_at().max(peer.ordered.acknowledged()));
-    let needed = || replication.ordered.leaders.needed_from();
+    let followed = followed.min(log.started_at().max(peer.linearizable.acknowledged()));
+    let needed = || replication.linearizable.leaders.needed_from();
     let from = followed.max(needed().unwrap_or_else(|| log.appended()));
     let from = from.min(log.appended());
     let oldest = replication.engine.oldest_for_peer(followed).max(sound_from);
     let gap = from < oldest || followed > log.appended();
     replication.compare_copies(peer, &news, if gap { LogOffset::MAX } else { followed });
     peer.lacks.begin_again();
-    peer.ordered.replies.begin_stream();
-    peer.ordered.acknowledge(followed.min(from));
+    peer.linearizable.replies.begin_stream();
+    peer.linearizable.acknowledge(followed.min(from));
     replication.waiters.marks_moved();
     let reader = log.tail(if gap { oldest } else { from })?;
     let sending = Sending {
@@ -106,17 +108,17 @@ async fn open(
         peer,
         link,
         connection,
-        actor,
+        incarnation,
         in_flight: VecDeque::new(),
-        answers: peer.ordered.answers(),
+        answers: peer.linearizable.answers(),
         in_flight_bytes: 0,
         gap,
         sent_before: Some(log.appended()),
         resync: Resync::default(),
         resync_answers: None,
         flow_control: FlowControl::default(),
-        filling: None,
-        piece: None,
+        snapshot_transfer: None,
+        chunk: None,
         paused_until: None,
         read_request: 0,
         read_index_at: None,
@@ -127,7 +129,7 @@ async fn open(
     };
     let batches = Batches {
         replication: replication.clone(),
-        actor,
+        incarnation,
         peer: peer.clone(),
         reader,
         replayed: BTreeMap::new(),
@@ -141,7 +143,7 @@ struct Sending<'a> {
     link: Arc<Link>,
     /// Number of the connection on which the stream began. The peer ignores batches on a later one.
     connection: u64,
-    actor: Actor,
+    incarnation: Incarnation,
     /// Sizes of batches that are not acknowledged. Each gets one acknowledgement.
     in_flight: VecDeque<usize>,
     /// Number of acknowledgements of the peer that are taken into account.
@@ -155,9 +157,9 @@ struct Sending<'a> {
     /// The value of `answers` from which the peer has all batches of resynchronizations; `None` if it has them.
     resync_answers: Option<u64>,
     flow_control: FlowControl,
-    filling: Option<Filling>,
+    snapshot_transfer: Option<SnapshotTransfer>,
     /// A piece that was read, and is sent behind the records before it.
-    piece: Option<Piece>,
+    chunk: Option<SnapshotChunk>,
     /// When the next batch is due if the peer is spare; `None` after a large one.
     paused_until: Option<Instant>,
     /// The number of the last request for a read index that was taken up.
@@ -179,14 +181,14 @@ impl Sending<'_> {
     ) -> Result<std::convert::Infallible, Ended> {
         let log = self.replication.engine.log().clone();
         loop {
-            let (changed, reader) = (self.peer.ordered.changed(), &batches.reader);
+            let (changed, reader) = (self.peer.linearizable.changed(), &batches.reader);
             self.forget_acknowledged();
             if (self.resync_answers.take_if(|it| *it <= self.answers)).is_some() {
                 self.peer.lacks.acknowledged();
             }
             if self.in_flight.is_empty()
-                && self.piece.is_none()
-                && self.peer.ordered.acknowledge(reader.position())
+                && self.chunk.is_none()
+                && self.peer.linearizable.acknowledge(reader.position())
             {
                 self.replication.waiters.marks_moved();
             }
@@ -202,25 +204,25 @@ impl Sending<'_> {
                 continue;
             }
             self.resync.poll(self.replication, self.peer, &self.link)?;
-            self.read_piece().await;
-            let retry_at = self.filling.as_ref().and_then(|it| it.retry_at);
+            self.read_chunk().await;
+            let retry_at = self.snapshot_transfer.as_ref().and_then(|it| it.retry_at);
             let limit = sendable(&log).min(self.resync.limit());
             let is_due = self
-                .piece
+                .chunk
                 .as_ref()
-                .is_some_and(|piece| piece.at <= reader.position());
-            // Pings wait behind the shelves of a list as they do behind the parts of a batch.
-            let is_shelf = self
-                .piece
+                .is_some_and(|chunk| chunk.at <= reader.position());
+            // Pings wait behind the pages of a list as they do behind the parts of a batch.
+            let is_page = self
+                .chunk
                 .as_ref()
                 .is_some_and(|it| it.from == it.to.unwrap_or(u64::MAX));
             if self.in_flight_bytes > self.replication.window.bytes(&self.replication.transport)
-                || is_shelf && self.in_flight_bytes > self.replication.transport.window(PARTS_BYTES)
+                || is_page && self.in_flight_bytes > self.replication.transport.window(PARTS_BYTES)
                 || self.in_flight.len() >= WINDOW_BATCHES
             {
                 changed.await;
             } else if is_due {
-                self.send_piece(reader.position()).await?;
+                self.send_chunk(reader.position()).await?;
                 self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
             } else if self.sent_before.is_some_and(|end| end <= reader.position()) {
                 self.tell_caught_up(reader.position()).await?;
@@ -238,10 +240,12 @@ impl Sending<'_> {
                 if let Ok(false) = timeout_at(at, grown(&log, limit)).await {
                     return Err(Ended::Stopped);
                 }
-            } else if self.is_dormant() && self.peer.ordered.wanted() <= limit {
-                self.peer.ordered.set_complete(self.in_flight.is_empty());
+            } else if self.is_dormant() && self.peer.linearizable.wanted() <= limit {
+                self.peer
+                    .linearizable
+                    .set_complete(self.in_flight.is_empty());
                 self.peer.before_next_look(changed).await;
-                self.peer.ordered.set_complete(false);
+                self.peer.linearizable.set_complete(false);
             } else {
                 coterie_base::test_hooks::select! {
                     grown = grown(&log, limit) => if !grown {
@@ -255,7 +259,7 @@ impl Sending<'_> {
 
     /// Takes up the latest request for a read index. Returns whether the peer was sent all that its answer has to follow (F1).
     fn is_read_index_due(&mut self, sent: LogOffset) -> bool {
-        let latest = self.peer.ordered.read_request.load(Acquire);
+        let latest = self.peer.linearizable.read_request.load(Acquire);
         if self.read_index_at.is_none() && latest > self.read_request {
             self.read_request = latest;
             let engine = &self.replication.engine;
@@ -273,7 +277,7 @@ impl Sending<'_> {
         let (request, locked) = ((&**self.peer, self.read_request), &self.read_index_locked);
         (self.replication).put_read_index(request, sent, locked, &mut index);
         // Read afterwards, so that the peer has at least the topology of the answer.
-        linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
+        linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);
         body.append(&mut index);
         self.read_index_at = None;
         outflow::send(&self.link, Service::Changes, &body).await
@@ -287,7 +291,11 @@ impl Sending<'_> {
         self.replication
             .next_early_replies(self.peer, (sent, self.delay.is_allowed), || {
                 let mut head = Vec::with_capacity(128);
-                linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut head);
+                linearizable::begin_batch(
+                    self.replication.routes().epoch,
+                    self.incarnation,
+                    &mut head,
+                );
                 head
             })
     }
@@ -302,11 +310,12 @@ impl Sending<'_> {
         } = &**self.replication;
         // Small batches would use up the window early in a long round trip, and the stream would stall for the rest.
         let is_crowded = self.in_flight.len() >= WINDOW_BATCHES / 2 && transport.is_stretched();
-        let collects = self.piece.is_none()
+        let collects = self.chunk.is_none()
             && self.read_index_at.is_none()
             && self.resync.active().is_empty()
             && (is_crowded
-                || waiters.thrift.is_spare(self.peer) && !self.peer.ordered.replies.has_unsent());
+                || waiters.batching_delay.is_spare(self.peer)
+                    && !self.peer.linearizable.replies.has_unsent());
         (self.paused_until)
             .filter(|end| collects && Instant::now() < *end)
             .or_else(|| {
@@ -316,13 +325,13 @@ impl Sending<'_> {
     }
 
     fn forget_acknowledged(&mut self) {
-        while self.answers < self.peer.ordered.answers()
+        while self.answers < self.peer.linearizable.answers()
             && let Some(bytes) = self.in_flight.pop_front()
         {
             self.answers += 1;
             self.in_flight_bytes -= bytes;
         }
-        self.peer.ordered.set_under_way(self.in_flight_bytes);
+        self.peer.linearizable.set_under_way(self.in_flight_bytes);
     }
 
     async fn send_batch(
@@ -330,7 +339,7 @@ impl Sending<'_> {
         mut batches: Box<Batches>,
         limit: LogOffset,
     ) -> Result<Box<Batches>, Ended> {
-        let limit = (self.piece.as_ref()).map_or(limit, |piece| limit.min(piece.at));
+        let limit = (self.chunk.as_ref()).map_or(limit, |chunk| limit.min(chunk.at));
         if self
             .dormant_from()
             .is_some_and(|from| from <= batches.reader.position())
@@ -357,11 +366,11 @@ impl Sending<'_> {
     /// Sends the next steps of a partial resynchronization.
     async fn send_steps(&mut self, end: LogOffset) -> Result<(), Ended> {
         let (routes, mut head) = (self.replication.routes(), Vec::new());
-        linearizable::begin_batch(routes.epoch, self.actor, &mut head);
+        linearizable::begin_batch(routes.epoch, self.incarnation, &mut head);
         let Some(body) = self.resync.next_batch(self.peer, end, head).await else {
             return Ok(());
         };
-        (self.replication.ordered.resyncs.bytes).fetch_add(body.len() as u64, Relaxed);
+        (self.replication.linearizable.resyncs.bytes).fetch_add(body.len() as u64, Relaxed);
         let about = About {
             synced: routes.may_want_sync(),
             ..About::default()
@@ -374,14 +383,17 @@ impl Sending<'_> {
     async fn tell_caught_up(&mut self, end: LogOffset) -> Result<(), Ended> {
         self.sent_before = None;
         let mut body = Vec::new();
-        linearizable::begin_batch(self.replication.routes().epoch, self.actor, &mut body);
-        let filling = self.filling.as_ref().map(|filling| filling.partition);
+        linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);
+        let snapshot_transfer = self
+            .snapshot_transfer
+            .as_ref()
+            .map(|snapshot_transfer| snapshot_transfer.partition);
         for (partition, route) in self.replication.routes().partitions() {
-            let (term, leads) = self.replication.engine.store().promised(partition);
+            let (term, leads) = self.replication.engine.store().voted_term(partition);
             let is_sent = route.all_holders() & self.peer.bit() != 0
-                && self.replication.ordered.leaders.started_at(partition) <= end;
+                && self.replication.linearizable.leaders.started_at(partition) <= end;
             // For a copy that is being filled, this would say that the last piece is in.
-            if leads && is_sent && filling != Some(partition) {
+            if leads && is_sent && snapshot_transfer != Some(partition) {
                 Item::Filled(partition, Position::new(term, end)).put(&mut body);
             }
         }
@@ -417,9 +429,9 @@ impl Sending<'_> {
             tokio::task::yield_now().await;
             // Other frames wait behind the parts that are under way.
             loop {
-                let changed = self.peer.ordered.changed();
+                let changed = self.peer.linearizable.changed();
                 self.forget_acknowledged();
-                self.peer.ordered.set_under_way(bytes);
+                self.peer.linearizable.set_under_way(bytes);
                 if !self.is_current() {
                     return Err(Ended::Link);
                 } else if self.in_flight_bytes <= self.replication.transport.window(PARTS_BYTES) {
@@ -433,9 +445,9 @@ impl Sending<'_> {
         if let Some(last) = self.in_flight.back_mut() {
             self.in_flight_bytes += bytes - std::mem::replace(last, bytes);
         }
-        self.peer.ordered.set_under_way(self.in_flight_bytes);
+        self.peer.linearizable.set_under_way(self.in_flight_bytes);
         // Freeing it takes milliseconds, too.
-        aside(|| drop(cutter)).await;
+        offload(|| drop(cutter)).await;
         Ok(())
     }
 
@@ -446,11 +458,11 @@ impl Sending<'_> {
         };
         let sent = compressed.as_deref().unwrap_or(body);
         outflow::send(&self.link, Service::Changes, sent).await?;
-        let saved = &self.replication.ordered.resyncs.saved_bytes;
+        let saved = &self.replication.linearizable.resyncs.saved_bytes;
         saved.fetch_add((body.len() - sent.len()) as u64, Relaxed);
         self.in_flight.push_back(body.len());
         self.in_flight_bytes += body.len();
-        self.peer.ordered.set_under_way(self.in_flight_bytes);
+        self.peer.linearizable.set_under_way(self.in_flight_bytes);
         Ok(())
     }
 
@@ -458,7 +470,7 @@ impl Sending<'_> {
     fn is_current(&self) -> bool {
         self.link.is_up()
             && self.link.connects() == self.connection
-            && self.replication.actor() == Some(self.actor)
+            && self.replication.incarnation() == Some(self.incarnation)
     }
 }
 
@@ -467,8 +479,8 @@ impl Replication {
     pub(crate) fn followed(self: &Arc<Self>, peer: &Arc<Peer>, body: &[u8]) {
         if body.is_empty() {
             // It has a part of a batch.
-            peer.ordered.answered();
-            return peer.ordered.notify();
+            peer.linearizable.answered();
+            return peer.linearizable.notify();
         }
         match linearizable::read_acknowledgement(body) {
             Ok((offset, news)) => {
@@ -476,24 +488,24 @@ impl Replication {
                 for news in news {
                     self.hear_of_copy(peer, news);
                 }
-                let is_news = peer.ordered.acknowledge(offset);
-                peer.ordered.answered();
-                (self.waiters.thrift).acknowledged(&self.peers, peer, offset);
+                let is_news = peer.linearizable.acknowledge(offset);
+                peer.linearizable.answered();
+                (self.waiters.batching_delay).acknowledged(&self.peers, peer, offset);
                 if is_news {
                     self.waiters.marks_moved();
                     let (routes, peers) = (self.routes(), self.peers.load());
                     let members = peers.iter().skip(1).filter(|peer| {
-                        !peer.ordered.is_complete()
+                        !peer.linearizable.is_complete()
                             && routes.topology.members.contains_key(&peer.id)
                     });
                     self.engine.set_everywhere(
                         members
-                            .map(|peer| peer.ordered.acknowledged())
+                            .map(|peer| peer.linearizable.acknowledged())
                             .min()
                             .unwrap_or(offset),
                     );
                 }
-                peer.ordered.notify();
+                peer.linearizable.notify();
             }
             Err(error) => tracing::warn!(peer = %peer.id, %error, "bad acknowledgement"),
         }
@@ -505,7 +517,7 @@ impl Replication {
         for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
             for partition in self.engine.store().ids() {
                 if peer.lacks.has(partition) && self.forget_if_obsolete(peer, partition) {
-                    peer.ordered.notify();
+                    peer.linearizable.notify();
                 }
             }
         }
@@ -513,8 +525,8 @@ impl Replication {
 
     /// Forgets that a peer lacks a partition, unless its acknowledgements could then commit a change. Returns whether it did.
     fn forget_if_obsolete(&self, peer: &Peer, partition: PartitionId) -> bool {
-        let (leaders, routes) = (&self.ordered.leaders, self.routes());
-        let is_led = self.engine.store().promised(partition).1 || leaders.is_releasing(partition);
+        let (leaders, routes) = (&self.linearizable.leaders, self.routes());
+        let is_led = self.engine.store().voted_term(partition).1 || leaders.is_releasing(partition);
         let route = routes.route(partition);
         // In a term that began with other replicas, a change may still wait for this one.
         let has_left =
@@ -530,42 +542,45 @@ impl Replication {
 
     /// Finds out in which partitions a peer is not in step that has followed the log up to there, and tells how its copies
     /// stand. Terms that have begun since come with the log.
-    fn compare_copies(&self, peer: &Peer, news: &[News], followed: LogOffset) {
+    fn compare_copies(&self, peer: &Peer, news: &[ReplicaStatus], followed: LogOffset) {
         let routes = self.routes();
         for (partition, route) in routes.partitions() {
             let is_held = route.all_holders() & peer.bit() != 0;
-            if !is_held || self.ordered.leaders.started_at(partition) > followed {
+            if !is_held || self.linearizable.leaders.started_at(partition) > followed {
                 continue;
             }
-            let copy = self.engine.copy_of(partition);
-            if !copy.leads() && !self.ordered.leaders.is_releasing(partition) {
+            let copy = self.engine.replica_of(partition);
+            if !copy.leads() && !self.linearizable.leaders.is_releasing(partition) {
                 continue;
             }
             let told = news.iter().find(|news| news.partition == partition);
             let told = told.filter(|_| followed < LogOffset::MAX);
             match told {
-                Some(news) if news.promised >= copy.promised() => self.hear_of_copy(peer, *news),
+                Some(news) if news.voted_term >= copy.voted_term() => {
+                    self.hear_of_copy(peer, *news)
+                }
                 _ => peer.lacks.insert(partition),
             }
         }
     }
 
-    pub(crate) fn hear_of_copy(&self, peer: &Peer, news: News) {
+    pub(crate) fn hear_of_copy(&self, peer: &Peer, news: ReplicaStatus) {
         if news.partition.index() >= self.routes().topology.placements.len() {
             return;
         }
-        let copy = self.engine.copy_of(news.partition);
-        let leaders = &self.ordered.leaders;
-        if !copy.leads() && !leaders.is_releasing(news.partition) || news.promised < copy.promised()
+        let copy = self.engine.replica_of(news.partition);
+        let leaders = &self.linearizable.leaders;
+        if !copy.leads() && !leaders.is_releasing(news.partition)
+            || news.voted_term < copy.voted_term()
         {
             return;
         }
-        if news.promised > copy.promised() {
-            coterie_base::test_hooks::plant!(IgnoresHigherTerm, return);
+        if news.voted_term > copy.voted_term() {
+            coterie_base::test_hooks::inject_bug!(IgnoresHigherTerm, return);
             leaders.refuse(news.partition);
-            (self.ordered.elections).note_deposed(news.partition, news.promised);
-            self.give_up(news.partition, news.promised);
-        } else if news.in_step {
+            (self.linearizable.elections).note_deposed(news.partition, news.voted_term);
+            self.give_up(news.partition, news.voted_term);
+        } else if news.in_sync {
             peer.lacks.remove(news.partition);
             self.waiters.marks_moved();
         } else {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_base::offload::aside;
+use coterie_base::offload::offload;
 use coterie_cluster::topology::Policy;
 use coterie_executor::cluster::leads::leads;
 use coterie_executor::cluster::{ClusterView, Liveness, Slots};
@@ -54,7 +54,7 @@ async fn of_node(caller: &Caller) -> Result<Value, ApiError> {
     caller.check_permission(&["INFO"])?;
     caller.check_permission(&["COTERIE.TOPOLOGY"])?;
     let (node, counted) = (caller.node(), caller.node().clone());
-    let keys = aside(move || count_keys(&counted)).await;
+    let keys = offload(move || count_keys(&counted)).await;
     let view = ClusterView::of(node);
     let is_running = *node.phase().borrow() == Phase::Running;
     Ok(json!({

@@ -12,18 +12,18 @@ fn put<'a>(key: &'a [u8], value: &'a [u8]) -> Effect<'a> {
     }
 }
 
-fn at(version: u64, actor: u16) -> Stamp {
-    Stamp::new(Version::from_bits(version), Actor(actor))
+fn at(version: u64, incarnation: u16) -> Stamp {
+    Stamp::new(Version::from_bits(version), Incarnation(incarnation))
 }
 
 #[test]
-fn counts_of_two_actors_add_up() {
+fn counts_of_two_incarnations_add_up() {
     let (mut a, mut b) = (replica(), replica());
     let database = DatabaseId(0);
     for partition in [&mut a, &mut b] {
         partition.merge(database, &put(b"k", b"10"), at(5, 1), &access());
     }
-    let one = a.next_count(database, b"k", Actor(1), 3);
+    let one = a.next_count(database, b"k", Incarnation(1), 3);
     let first = Effect::Count {
         key: b"k",
         base: at(5, 1),
@@ -31,7 +31,7 @@ fn counts_of_two_actors_add_up() {
         delta: 3,
     };
     assert_eq!(one, first);
-    let two = b.next_count(database, b"k", Actor(2), -1);
+    let two = b.next_count(database, b"k", Incarnation(2), -1);
     for partition in [&mut a, &mut b] {
         partition.merge(database, &two, at(7, 2), &access());
         partition.merge(database, &one, at(6, 1), &access());
@@ -41,7 +41,7 @@ fn counts_of_two_actors_add_up() {
     }
     // A write starts a new base; additions to the old one are lost, and reported as such.
     a.merge(database, &put(b"k", b"100"), at(9, 1), &access());
-    let late = b.next_count(database, b"k", Actor(2), -1);
+    let late = b.next_count(database, b"k", Incarnation(2), -1);
     assert_eq!(
         a.merge(database, &late, at(10, 2), &access()),
         Merged::Superseded
@@ -50,7 +50,7 @@ fn counts_of_two_actors_add_up() {
 }
 
 #[test]
-fn sketches_of_two_actors_are_joined() {
+fn sketches_of_two_incarnations_are_joined() {
     let database = DatabaseId(0);
     let seen = |partition: &mut Partition| {
         let entry = partition.get(database, b"k", 0, None).unwrap();
@@ -167,7 +167,7 @@ fn a_standalone_partition_is_adopted_and_left_again() {
     };
     partition.apply(database, &expire, version(4), &access());
     let before = seen(&partition);
-    partition.set_replicated(true);
+    partition.set_eventually_consistent(true);
     partition.allocated_bytes();
     assert_eq!(seen(&partition), before);
     let mut other = replica();
@@ -183,7 +183,7 @@ fn a_standalone_partition_is_adopted_and_left_again() {
         Merged::New
     );
     let before = seen(&partition);
-    partition.set_replicated(false);
+    partition.set_eventually_consistent(false);
     partition.allocated_bytes();
     assert_eq!(seen(&partition), before);
     assert_eq!(before[&(0, b"h".to_vec())].1.elements.len(), 1);
@@ -227,11 +227,11 @@ fn a_counter_that_began_behind_a_trim_does_not_meet_what_was_trimmed() {
     };
     let below = stream_id(0);
     partition.merge(database, &delete, at(5, 1), &access());
-    let count = partition.next_field_count(database, key, field, Actor(1), 3);
+    let count = partition.next_field_count(database, key, field, Incarnation(1), 3);
     let trim = Effect::StreamTrim { key, below };
     partition.merge(database, &trim, at(5, 2), &access());
     partition.merge(database, &count, at(6, 1), &access());
-    partition.set_stable_horizon(Version::from_bits(6));
+    partition.set_gc_watermark(Version::from_bits(6));
     let digest = partition.digest(database, key);
     assert!(partition.get(database, key, 0, None).is_some());
     partition.merge(database, &delete, at(5, 1), &access());

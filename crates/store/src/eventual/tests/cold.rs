@@ -3,7 +3,7 @@
 use super::*;
 use crate::cold::testing::{Disk, compress_all, entries, load_all, recovered};
 use crate::effect::Effects;
-use crate::{Checksum, Entry, Half};
+use crate::{Checksum, ConsistencyMode, Entry};
 
 /// Leaves the values on disk, compressed, loaded or as they are.
 fn cool(partition: &mut Partition, disk: &Disk, how: u8) {
@@ -46,10 +46,10 @@ fn assert_alike(cold: &mut Partition, plain: &Partition) {
 
 /// Makes a change as a transaction does, and checks that it reads no more than was announced.
 fn make(partition: &mut Partition, disk: &Disk, delta: &Delta, time_ms: u64, is_undone: bool) {
-    let half = if partition.is_replicated() {
-        Half::Merging
+    let mode = if partition.is_eventually_consistent() {
+        ConsistencyMode::Eventual
     } else {
-        Half::Ordered
+        ConsistencyMode::Linearizable
     };
     let database = delta.database;
     let effect = match Effects::new(database, &delta.payload)
@@ -58,7 +58,7 @@ fn make(partition: &mut Partition, disk: &Disk, delta: &Delta, time_ms: u64, is_
         .unwrap()
         .1
     {
-        effect if half == Half::Merging => effect,
+        effect if mode == ConsistencyMode::Eventual => effect,
         Effect::Count { key, delta, .. } => Effect::Splice {
             key,
             offset: delta.unsigned_abs(),
@@ -75,15 +75,17 @@ fn make(partition: &mut Partition, disk: &Disk, delta: &Delta, time_ms: u64, is_
         effect => effect,
     };
     let reads_max = disk.reads() + partition.missing_for(database, &effect).iter().count();
-    let version = match half {
-        Half::Merging => delta.stamp.version,
-        Half::Ordered => partition.clock().next(time_ms),
+    let version = match mode {
+        ConsistencyMode::Eventual => delta.stamp.version,
+        ConsistencyMode::Linearizable => partition.clock().next(time_ms),
     };
-    let undone = effect.key().filter(|_| is_undone && half == Half::Ordered);
-    let undone = undone.map(|key| (key, partition.set_aside(database, &effect, version)));
-    match half {
-        Half::Merging => _ = partition.merge(database, &effect, delta.stamp, &access()),
-        Half::Ordered => partition.apply(database, &effect, version, &access()),
+    let undone = effect
+        .key()
+        .filter(|_| is_undone && mode == ConsistencyMode::Linearizable);
+    let undone = undone.map(|key| (key, partition.save_undo_image(database, &effect, version)));
+    match mode {
+        ConsistencyMode::Eventual => _ = partition.merge(database, &effect, delta.stamp, &access()),
+        ConsistencyMode::Linearizable => partition.apply(database, &effect, version, &access()),
     }
     if let Some((key, before)) = undone {
         partition.undo(database, key, before);

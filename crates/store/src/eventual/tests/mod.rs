@@ -1,4 +1,4 @@
-//! Tests the laws of merging with random histories of several actors: changes can be merged in any order,
+//! Tests the laws of merging with random histories of several incarnations: changes can be merged in any order,
 //! repeatedly, and by way of other replicas.
 
 mod cases;
@@ -7,7 +7,7 @@ mod uses;
 
 use std::collections::BTreeMap;
 
-use coterie_protocol::{Actor, DatabaseId, PartitionId, Stamp, Version};
+use coterie_protocol::{DatabaseId, Incarnation, PartitionId, Stamp, Version};
 use proptest::prelude::*;
 
 use crate::access::AccessClock;
@@ -16,7 +16,7 @@ use crate::effect::{Effect, Kind, Stamped, StringEncoding};
 use crate::value::hyperloglog::Sketch;
 use crate::{Attribute, Merged, Partition, PendingState, Score, StreamId};
 
-const ACTORS: u16 = 3;
+const INCARNATIONS: u16 = 3;
 const KEYS: u8 = 5;
 const ELEMENTS: u8 = 3;
 /// Usual type of each key, by its number.
@@ -54,15 +54,15 @@ enum Change {
     Look(u64),
 }
 
-/// A change by one actor, with the changes of others that it has received before.
+/// A change by one incarnation, with the changes of others that it has received before.
 #[derive(Clone, Debug)]
 struct Step {
-    actor: u16,
+    incarnation: u16,
     database: u16,
     key: u8,
     clock_skew: u16,
     change: Change,
-    /// Indices of earlier changes that are delivered to the actor first.
+    /// Indices of earlier changes that are delivered to the incarnation first.
     heard: Vec<prop::sample::Index>,
 }
 
@@ -143,16 +143,24 @@ fn attribute(name: u8, value: u8) -> (Vec<u8>, Vec<u8>) {
 
 fn step() -> impl Strategy<Value = Step> {
     let heard = prop::collection::vec(any::<prop::sample::Index>(), 0..4);
-    (0..ACTORS, 0..DATABASES, 0..KEYS, 0..4u16, change(), heard).prop_map(
-        |(actor, database, key, clock_skew, change, heard)| Step {
-            actor,
-            database: if database == 1 && key == 0 { 1 } else { 0 },
-            key,
-            clock_skew,
-            change,
-            heard,
-        },
+    (
+        0..INCARNATIONS,
+        0..DATABASES,
+        0..KEYS,
+        0..4u16,
+        change(),
+        heard,
     )
+        .prop_map(
+            |(incarnation, database, key, clock_skew, change, heard)| Step {
+                incarnation,
+                database: if database == 1 && key == 0 { 1 } else { 0 },
+                key,
+                clock_skew,
+                change,
+                heard,
+            },
+        )
 }
 
 /// An encoded change with its stamp, as it is sent to replicas.
@@ -169,7 +177,7 @@ fn access() -> AccessClock {
 
 fn replica() -> Partition {
     let mut partition = Partition::new(PartitionId(0), 7);
-    partition.set_replicated(true);
+    partition.set_eventually_consistent(true);
     partition
 }
 
@@ -199,12 +207,12 @@ fn key_of(key: u8) -> Vec<u8> {
     vec![b'k', key]
 }
 
-/// Runs the steps, each on the partition of its actor; returns the actors' partitions and all changes.
+/// Runs the steps, each on the partition of its incarnation; returns the incarnations' partitions and all changes.
 fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
-    let mut partitions: Vec<_> = (0..ACTORS).map(|_| replica()).collect();
+    let mut partitions: Vec<_> = (0..INCARNATIONS).map(|_| replica()).collect();
     let mut deltas: Vec<Delta> = Vec::new();
     for (time, step) in steps.iter().enumerate() {
-        let partition = &mut partitions[usize::from(step.actor)];
+        let partition = &mut partitions[usize::from(step.incarnation)];
         for index in &step.heard {
             if !deltas.is_empty() {
                 let delta = deltas[index.index(deltas.len())].clone();
@@ -212,8 +220,8 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
             }
         }
         let (database, key) = (DatabaseId(step.database), &key_of(step.key)[..]);
-        // Actors are numbered from 1: 0 stands for data from before there was a cluster.
-        let actor = Actor(step.actor + 1);
+        // Incarnations are numbered from 1: 0 stands for data from before there was a cluster.
+        let incarnation = Incarnation(step.incarnation + 1);
         let kind = match step.change {
             Change::Set(other, ..) | Change::Remove(other, _) => kind_of(step.key, other),
             _ => Kind::Hash,
@@ -246,7 +254,7 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
                 encoding: StringEncoding::of(value),
                 expire_at,
             },
-            Change::Count(delta) => partition.next_count(database, key, actor, delta.into()),
+            Change::Count(delta) => partition.next_count(database, key, incarnation, delta.into()),
             Change::Sketch(_) => partition.next_sketch(database, key, value),
             Change::Expire(at) => Effect::ExpireAt { key, at },
             Change::Delete => Effect::Delete { key },
@@ -264,7 +272,7 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
             },
             Change::Remove(..) => Effect::ElementDelete { kind, key, element },
             Change::HashCount(_, delta) => {
-                partition.next_field_count(database, key, element, actor, delta.into())
+                partition.next_field_count(database, key, element, incarnation, delta.into())
             }
             Change::SetAttribute(..) => Effect::AttributeSet {
                 key,
@@ -283,7 +291,7 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
             }
         };
         let now = time as u64 / 8 + u64::from(step.clock_skew);
-        let stamp = Stamp::new(partition.clock().next(now), actor);
+        let stamp = Stamp::new(partition.clock().next(now), incarnation);
         let mut payload = Vec::new();
         effect.encode(&mut payload);
         let delta = Delta {
@@ -395,7 +403,7 @@ proptest! {
             prop_assert!(!merged.contains(&Merged::New), "{:?} {:?}", merged, delta);
         }
         assert_same(&in_order, &shuffled);
-        // The partitions of the actors also end in the same state once they have received all changes.
+        // The partitions of the incarnations also end in the same state once they have received all changes.
         for mut partition in partitions {
             deltas.iter().for_each(|delta| { deliver(&mut partition, delta); });
             assert_same(&in_order, &partition);
@@ -464,16 +472,16 @@ proptest! {
             Change::Set(..) => Effect::ElementSet { kind, key, element, value },
             Change::SetUntil(_, _, at) => Effect::FieldUntil { key, field: element, value: b"u", at },
             Change::Remove(..) => Effect::ElementDelete { kind, key, element },
-            Change::HashCount(_, delta) => partition.next_field_count(database, key, &[0], Actor(1), delta.into()),
+            Change::HashCount(_, delta) => partition.next_field_count(database, key, &[0], Incarnation(1), delta.into()),
             Change::SetAttribute(..) => Effect::AttributeSet { key, name, value },
             Change::RemoveAttribute(_) => Effect::AttributeDelete { key, name },
             Change::Trim(below) => Effect::StreamTrim { key, below: stream_id(below) },
             _ => Effect::Put { key, value: b"1", encoding: StringEncoding::Int, expire_at: None },
         };
         let version = partition.clock().next(500);
-        let aside = partition.set_aside(database, &effect, version);
-        partition.merge(database, &effect, Stamp::new(version, Actor(1)), &access());
-        partition.undo(database, key, aside);
+        let undo_image = partition.save_undo_image(database, &effect, version);
+        partition.merge(database, &effect, Stamp::new(version, Incarnation(1)), &access());
+        partition.undo(database, key, undo_image);
         partition.allocated_bytes();
         prop_assert_eq!(seen(partition), before_seen);
         prop_assert_eq!(digests(partition), before_digests);
@@ -490,9 +498,9 @@ proptest! {
         deltas.iter().for_each(|delta| { deliver(&mut whole, delta); });
         let before = seen(&whole);
         let horizon = whole.version();
-        whole.set_stable_horizon(horizon);
+        whole.set_gc_watermark(horizon);
         whole.allocated_bytes();
-        prop_assert_eq!(whole.stable_horizon(), horizon);
+        prop_assert_eq!(whole.gc_watermark(), horizon);
         prop_assert_eq!(seen(&whole), before.clone());
         let digests_then = digests(&whole);
         let tree = *whole.tree();

@@ -9,7 +9,7 @@ const LATER_MS: u64 = LONG_AGO_MS + 100_000_000;
 const KEY: &[u8] = b"k";
 
 /// Every effect that can create a key.
-fn births() -> Vec<Effect<'static>> {
+fn creations() -> Vec<Effect<'static>> {
     let (key, kind) = (KEY, Kind::Hash);
     let (base, total, delta) = (Stamp::ZERO, 1, 1);
     let put = |value, expire_at| Effect::Put {
@@ -67,7 +67,7 @@ fn left_behind(expired: bool, clock: &AccessClock) -> Partition {
     let mut version = Version::new(LONG_AGO_MS, 0);
     let mut merge = |effect: &Effect<'_>| {
         version = version.successor();
-        partition.merge(database, effect, Stamp::new(version, Actor(1)), clock);
+        partition.merge(database, effect, Stamp::new(version, Incarnation(1)), clock);
     };
     let long = [b'x'; 200];
     merge(&Effect::ElementSet {
@@ -103,29 +103,31 @@ fn a_key_is_new_whatever_is_remembered_of_it() {
         (Some(lfu), false),
         (Some(lfu), true),
     ] {
-        for birth in births() {
+        for creation in creations() {
             let mut partition = left_behind(expired, &AccessClock::new(LONG_AGO_MS, policy));
             let clock = AccessClock::new(LATER_MS, policy);
             let database = DatabaseId(0);
             let version = Version::new(LATER_MS, 0);
             let settled = version;
             let anew = Effect::Anew { key: KEY, settled };
-            partition.merge(database, &anew, Stamp::new(version, Actor(2)), &clock);
-            let stamp = Stamp::new(version.successor(), Actor(2));
-            let birth = match birth {
-                Effect::Count { delta, .. } => partition.next_count(database, KEY, Actor(2), delta),
+            partition.merge(database, &anew, Stamp::new(version, Incarnation(2)), &clock);
+            let stamp = Stamp::new(version.successor(), Incarnation(2));
+            let creation = match creation {
+                Effect::Count { delta, .. } => {
+                    partition.next_count(database, KEY, Incarnation(2), delta)
+                }
                 Effect::HashCount { field, delta, .. } => {
-                    partition.next_field_count(database, KEY, field, Actor(2), delta)
+                    partition.next_field_count(database, KEY, field, Incarnation(2), delta)
                 }
                 other => other,
             };
-            partition.merge(database, &birth, stamp, &clock);
+            partition.merge(database, &creation, stamp, &clock);
             let entry = partition.get(database, KEY, LATER_MS, None).unwrap();
-            assert_eq!(entry.access(), clock.initial(), "{birth:?}, {policy:?}");
+            assert_eq!(entry.access(), clock.initial(), "{creation:?}, {policy:?}");
             if let Some(hash) = entry.hash() {
                 assert!(
                     hash.longest_bytes() < 10,
-                    "{birth:?}: as long as one that is gone"
+                    "{creation:?}: as long as one that is gone"
                 );
             }
         }
@@ -135,18 +137,25 @@ fn a_key_is_new_whatever_is_remembered_of_it() {
 #[test]
 fn what_another_node_writes_counts_as_a_use() {
     let database = DatabaseId(0);
-    for effect in births() {
+    for effect in creations() {
         let mut partition = replica();
         let mut at = |now_ms| {
             let (clock, version) = (AccessClock::new(now_ms, None), Version::new(now_ms, 0));
             let effect = match effect {
-                Effect::Count { delta, .. } => partition.next_count(database, KEY, Actor(2), delta),
+                Effect::Count { delta, .. } => {
+                    partition.next_count(database, KEY, Incarnation(2), delta)
+                }
                 Effect::HashCount { field, delta, .. } => {
-                    partition.next_field_count(database, KEY, field, Actor(2), delta)
+                    partition.next_field_count(database, KEY, field, Incarnation(2), delta)
                 }
                 other => other,
             };
-            partition.merge(database, &effect, Stamp::new(version, Actor(2)), &clock);
+            partition.merge(
+                database,
+                &effect,
+                Stamp::new(version, Incarnation(2)),
+                &clock,
+            );
             let entry = partition.get(database, KEY, now_ms, None).unwrap();
             clock.idle_seconds(entry.access())
         };

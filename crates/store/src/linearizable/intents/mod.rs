@@ -11,19 +11,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
-use coterie_protocol::{Actor, DatabaseId};
+use coterie_protocol::{DatabaseId, Incarnation};
 use serde::{Deserialize, Serialize};
 
 use crate::effect::{
     Effect, Effects, MalformedEffect, OperationId, OperationKind, encode_database,
 };
 pub use crate::linearizable::staged_events::Event;
-use crate::{Entry, Half};
+use crate::{ConsistencyMode, Entry};
 use phase::Evidence;
 pub use phase::Phase;
 
 /// Origin and kind that no request has.
-const ORIGIN: Actor = Actor(u16::MAX);
+const ORIGIN: Incarnation = Incarnation(u16::MAX);
 const KIND: OperationKind = OperationKind {
     again: false,
     many: true,
@@ -48,9 +48,9 @@ impl Mark {
 #[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
 pub struct Owner {
     pub id: u64,
-    pub coordinator: Actor,
+    pub coordinator: Incarnation,
     /// The time of the first attempt, and a number that breaks ties. Lower means older.
-    pub birth: (u64, u64),
+    pub creation: (u64, u64),
 }
 
 /// The uncommitted changes of a key.
@@ -87,7 +87,7 @@ impl Staged {
         database: DatabaseId,
         key: &[u8],
     ) -> Result<Vec<Effect<'_>>, MalformedEffect> {
-        let effects = Effects::new(database, &self.effects).of(Half::Ordered);
+        let effects = Effects::new(database, &self.effects).of(ConsistencyMode::Linearizable);
         let checked = effects.map(|read| match read? {
             (_, effect) if effect.key() == Some(key) => Ok(effect),
             _ => Err(MalformedEffect { at: 0 }),
@@ -251,7 +251,7 @@ impl Intent {
 
     /// Returns whether a change logs a phase of an intent that replicas sync before they acknowledge it (X10).
     pub fn is_among(effects: &[u8]) -> bool {
-        coterie_base::test_hooks::plant!(SkipsPrepareSync, return false);
+        coterie_base::test_hooks::inject_bug!(SkipsPrepareSync, return false);
         let mut effects = Effects::new(DatabaseId::DEFAULT, effects).map_while(Result::ok);
         effects.any(|(_, it)| Self::owner_in(&it).is_some() && !Mark::Unsynced.is_on(&it))
     }
@@ -415,7 +415,7 @@ impl Intents {
     #[inline]
     pub fn abort_active(&mut self) {
         if !self.all.is_empty() {
-            coterie_base::test_hooks::plant!(ForgetsPrepared, *self = Intents::default());
+            coterie_base::test_hooks::inject_bug!(ForgetsPrepared, *self = Intents::default());
             self.all.retain(|_, intent| !intent.is_active());
             self.memory.retain(|id, _| self.all.contains_key(id));
             self.waiters.clear();

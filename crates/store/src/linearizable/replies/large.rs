@@ -9,7 +9,7 @@ use coterie_base::clock::now_ns;
 use coterie_base::lock::Mutex;
 use coterie_base::test_hooks::watch;
 use coterie_base::working_memory::{Consumer, MemoryPool, Reservation};
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 
 use crate::effect::OperationId;
 
@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 16 << 20;
 const ENTRY_BYTES: usize = 128;
 
 /// The origin and number of a request, which its parts in several partitions share, and a serial number.
-type Key = (Actor, u64, u64);
+type Key = (Incarnation, u64, u64);
 
 struct Resident {
     key: Key,
@@ -65,7 +65,7 @@ impl Table {
         self.end_residence(key);
     }
 
-    fn release(&mut self, origin: Actor, settled: u64) {
+    fn release(&mut self, origin: Incarnation, settled: u64) {
         let range = (origin, 0, 0)..(origin, settled, 0);
         while let Some((&key, _)) = self.replies.range(range.clone()).next() {
             self.remove(key);
@@ -151,14 +151,23 @@ impl LargeReplies {
     }
 
     /// Returns the origins for which replies are kept.
-    pub fn origins(&self) -> Vec<Actor> {
+    pub fn origins(&self) -> Vec<Incarnation> {
         let table = self.table.lock();
-        let first_from = |actor| Some(table.replies.range((Actor(actor), 0, 0)..).next()?.0.0);
+        let first_from = |incarnation| {
+            Some(
+                table
+                    .replies
+                    .range((Incarnation(incarnation), 0, 0)..)
+                    .next()?
+                    .0
+                    .0,
+            )
+        };
         std::iter::successors(first_from(0), |it| first_from(it.0.checked_add(1)?)).collect()
     }
 
     /// Drops the replies below an origin's watermark, if that is known, and has old ones spilled.
-    pub fn release(&self, origin: Actor, settled: Option<u64>) {
+    pub fn release(&self, origin: Incarnation, settled: Option<u64>) {
         let mut table = self.table.lock();
         table.release(origin, settled.unwrap_or(0));
         self.notify_if_due(&table, now_ns());
@@ -236,7 +245,7 @@ mod tests {
     }
 
     fn add(replies: &Arc<LargeReplies>, origin: u16, number: u64) -> LargeReply {
-        let origin = Actor(origin);
+        let origin = Incarnation(origin);
         replies.add(OperationId { origin, number }, 0, vec![number as u8; BYTES])
     }
 
@@ -248,7 +257,7 @@ mod tests {
         let kept = || all.each_ref().map(|it| it.get().map(|reply| reply[0]));
         for (uptime_ms, resident) in [(1, 1), (61_000, 0)] {
             simulated::set_uptime_ms(uptime_ms);
-            replies.release(Actor(2), None);
+            replies.release(Incarnation(2), None);
             replies
                 .spill::<()>(usize::MAX, |it| {
                     Ok(Bytes::from_iter(it.iter().flatten().copied()))
@@ -257,9 +266,9 @@ mod tests {
             assert_eq!(pool.used().div_ceil(BYTES), resident);
             assert_eq!(kept(), [1, 2, 3, 4].map(Some));
         }
-        replies.release(Actor(2), Some(4));
+        replies.release(Incarnation(2), Some(4));
         assert_eq!(kept(), [Some(1), None, None, Some(4)]);
-        assert_eq!(replies.origins(), [Actor(1), Actor(2)]);
+        assert_eq!(replies.origins(), [Incarnation(1), Incarnation(2)]);
         drop(all);
         assert!(replies.origins().is_empty());
     }

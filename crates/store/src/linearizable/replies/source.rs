@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use serde::{Deserialize, Serialize};
 
 use super::STRING_BYTES_MIN;
@@ -13,7 +13,7 @@ use crate::value::collection::Bounds;
 use crate::{Attribute, Entry, GroupState, StreamView};
 
 /// Like intents, sources are logged as operations of a reserved origin, which readers of data pass over.
-const ORIGIN: Actor = Actor(u16::MAX);
+const ORIGIN: Incarnation = Incarnation(u16::MAX);
 const KIND: OperationKind = OperationKind {
     again: true,
     many: false,

@@ -73,10 +73,11 @@ impl Subscription {
 
 #[cfg(test)]
 mod tests {
-    use coterie_protocol::Version;
+    use coterie_protocol::{PartitionId, Partitions, Version};
 
     use super::*;
     use crate::effect::Effect;
+    use crate::keyspace::marks::{DEDUPLICATED_FROM, Mark, Part};
     use crate::{AccessClock, Kind, Store};
 
     const DATABASE: DatabaseId = DatabaseId(0);

@@ -12,18 +12,16 @@ use coterie_base::test_hooks::Limit;
 use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{DatabaseId, Version};
 
-use crate::value::snapshot::{Locate, ReadError};
-
 use crate::value::cold::ColdError;
 use crate::value::collection::{Slice, Told};
 use crate::value::module::{Derived, Transfer};
-use crate::value::snapshot::Location;
 pub use crate::value::snapshot::item::Item;
 pub use crate::value::snapshot::snapshots_exceed_share;
 use crate::value::snapshot::text::UnreadText;
+use crate::value::snapshot::{Locate, Location, ReadError};
 use crate::value::snapshot::{Snapshot, Unread};
 use crate::value::state::encode_slice;
-use crate::{ColdShelf, Entry, Half, Kind, Partition, Store};
+use crate::{ColdPage, ConsistencyMode, Entry, Kind, Partition, Store};
 
 /// Memory above which a collection is read in parts, in bytes.
 const LARGE_COLLECTION_BYTES: Limit = Limit::new(64 << 10).in_unit_tests(300);
@@ -101,7 +99,7 @@ impl Entry {
 impl Partition {
     /// Whether an entry is large, and may be copied in parts. Replicas merge only whole strings and module values.
     pub fn has_parts(&self, entry: &Entry) -> bool {
-        entry.is_large() && (!self.is_replicated() || entry.own_collection().is_some())
+        entry.is_large() && (!self.is_eventually_consistent() || entry.own_collection().is_some())
     }
 
     /// Returns a reader of the state that recovery needs of such an entry. If replicas merge it, that consists of stamped
@@ -112,7 +110,7 @@ impl Partition {
         derived: Derived,
         pool: &Arc<MemoryPool>,
     ) -> ValueReader {
-        if !self.is_replicated() {
+        if !self.is_eventually_consistent() {
             return ValueReader::new(entry, derived, pool);
         }
         // The stamps of the key itself come with the first part, which has to be read now.
@@ -146,7 +144,7 @@ impl ValueReader {
     /// Takes a snapshot of a locked entry. A stub must be loaded, and a key that replicas merge must stay locked to the end.
     pub fn new(entry: &Entry, derived: Derived, pool: &Arc<MemoryPool>) -> Self {
         // No other way could read a value that is larger than memory.
-        Self::begin(entry, derived, pool, !entry.has_cold_shelves())
+        Self::begin(entry, derived, pool, !entry.has_cold_pages())
     }
 
     /// The same for a job that can't begin again. It has to read on at once while [`snapshots_exceed_share`].
@@ -243,22 +241,22 @@ impl ValueReader {
         Ok(has_more)
     }
 
-    /// Visits the shelves or chunks on disk that come next, instead of reading them. A checkpoint calls this before each part
+    /// Visits the pages or chunks on disk that come next, instead of reading them. A checkpoint calls this before each part
     /// and after the last, which may then be empty.
     pub fn skip_cold<E>(
         &mut self,
-        visit: &mut dyn FnMut(&ColdShelf) -> Result<(), E>,
+        visit: &mut dyn FnMut(&ColdPage) -> Result<(), E>,
     ) -> Result<(), E> {
         match &mut self.cursor {
             Cursor::Shared(value, _) => {
-                while let Some(shelf) = value.take_shelf_if(|it| it.next_cold().is_some()) {
-                    shelf.next_cold().map_or(Ok(()), &mut *visit)?;
+                while let Some(page) = value.take_page_if(|it| it.next_cold().is_some()) {
+                    page.next_cold().map_or(Ok(()), &mut *visit)?;
                 }
             }
             Cursor::Module(transfer, entry) => {
                 transfer.skip_cold();
                 if transfer.is_done() {
-                    entry.cold_shelves().try_for_each(visit)?;
+                    entry.cold_pages().try_for_each(visit)?;
                 }
             }
             Cursor::Small(..) | Cursor::Stamped(..) => {}
@@ -270,7 +268,7 @@ impl ValueReader {
     pub fn verify(&self, parts: usize) -> Result<(), ColdError> {
         match &self.cursor {
             Cursor::Shared(value, _) => value
-                .cold_shelves(parts)
+                .cold_pages(parts)
                 .map_or(Ok(()), |it| it.verify(parts)),
             Cursor::Module(transfer, _) => transfer.verify(parts),
             Cursor::Small(..) | Cursor::Stamped(..) => Ok(()),
@@ -291,7 +289,7 @@ fn read_stamped(
         }
         Origin::Store(store, database) => {
             let mut partition = store.lock(store.partition_of(key));
-            partition.show(Half::Merging);
+            partition.show(ConsistencyMode::Eventual);
             Ok(partition.read_stamped((database, key), Some(told), limits, out))
         }
     }

@@ -22,7 +22,7 @@ const KINDS: [Kind; 6] = [
 
 fn apply(partition: &mut Partition, effect: &Effect<'_>, is_undone: bool) {
     let version = partition.version().successor();
-    let before = is_undone.then(|| partition.set_aside(DATABASE, effect, version));
+    let before = is_undone.then(|| partition.save_undo_image(DATABASE, effect, version));
     partition.apply(DATABASE, effect, version, &AccessClock::new(0, None));
     if let Some(before) = before {
         partition.undo(DATABASE, KEY, before);

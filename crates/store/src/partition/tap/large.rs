@@ -23,7 +23,7 @@ pub struct LargeKey {
 }
 
 impl LargeKey {
-    /// May block if the entry has cold shelves.
+    /// May block if the entry has cold pages.
     pub fn of(database: DatabaseId, entry: &Entry, pool: &Arc<MemoryPool>) -> Self {
         let parts = Parts {
             value: &[],

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::{About, count_before, digits};
 use crate::effect::Effect;
 use crate::value::cold::Wait;
-use crate::{ColdShelf, ListView, Shelved};
+use crate::{ColdPage, ListView, Paged};
 
 /// A value that no list has. Redis inserts and removes in the middle only by value, so the place gets this one first.
 static PLACEHOLDER: LazyLock<Vec<u8>> =
@@ -78,8 +78,8 @@ pub(super) fn tell(out: &mut About<'_>, list: Option<ListView<'_>>, effect: &Eff
     }
 }
 
-/// Returns the shelf behind an insertion between two shelves, which itself needs neither.
-pub(super) fn cold_to_tell<'a>(list: ListView<'a>, element: &[u8]) -> Option<&'a ColdShelf> {
+/// Returns the page behind an insertion between two pages, which itself needs neither.
+pub(super) fn cold_to_tell<'a>(list: ListView<'a>, element: &[u8]) -> Option<&'a ColdPage> {
     let index = indices(list, element, element).start;
     list.cold_blocks()
         .filter(|_| index > 0)?
@@ -106,10 +106,10 @@ fn set(out: &mut About<'_>, list: ListView<'_>, place: Range<usize>, value: &[u8
         return out.join("LPUSH", &[value]);
     }
     // See `cold_to_tell`.
-    let shelf = list
+    let page = list
         .cold_blocks()
         .and_then(|it| it.cold_at(index..index + 1).next());
-    if shelf.is_some_and(|it| it.load(Wait::Block).is_err()) {
+    if page.is_some_and(|it| it.load(Wait::Block).is_err()) {
         return out.restate();
     }
     match list.value_at(index) {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use coterie_protocol::DatabaseId;
 
 use crate::effect::Effect;
-use crate::{ColdShelf, Entry, Half, Partition, PartitionGuard};
+use crate::{ColdPage, ConsistencyMode, Entry, Partition, PartitionGuard};
 use commands::{About, Commands};
 use snapshot::Copying;
 
@@ -55,12 +55,12 @@ impl Partition {
         self.with_tap(|tap, partition| tap.preserve(partition, database, key));
     }
 
-    /// Returns the cold shelf that telling an effect reads, besides those that applying it does.
-    pub fn cold_to_tell(&self, database: DatabaseId, effect: &Effect<'_>) -> Option<&ColdShelf> {
+    /// Returns the cold page that telling an effect reads, besides those that applying it does.
+    pub fn cold_to_tell(&self, database: DatabaseId, effect: &Effect<'_>) -> Option<&ColdPage> {
         self.observers.tap.as_ref()?;
-        let entry = self.find_shelved(database, effect.key()?)?;
-        let shelf = match *effect {
-            Effect::ElementSet { element, .. } if entry.cold_shelves_for(effect).is_empty() => {
+        let entry = self.find_paged(database, effect.key()?)?;
+        let page = match *effect {
+            Effect::ElementSet { element, .. } if entry.cold_pages_for(effect).is_empty() => {
                 lists::cold_to_tell(entry.list()?, element)
             }
             Effect::AttributeSet { name, value, .. } => {
@@ -68,7 +68,7 @@ impl Partition {
             }
             _ => None,
         };
-        shelf.filter(|it| !it.is_lost() && !it.is_loaded())
+        page.filter(|it| !it.is_lost() && !it.is_loaded())
     }
 
     /// Tells a change of a key that is about to be applied.
@@ -156,8 +156,10 @@ impl PartitionGuard<'_> {
     /// Has the changes from now on go to an outlet.
     pub fn attach(&mut self, outlet: &Arc<Outlet>) {
         let merges = !self.merged().is_empty();
-        for half in (self.halves.all_mut()).filter(|half| merges || !half.is_replicated()) {
-            let tap = half.observers.tap.get_or_insert_with(|| {
+        for subpartition in (self.subpartitions.all_mut())
+            .filter(|subpartition| merges || !subpartition.is_eventually_consistent())
+        {
+            let tap = subpartition.observers.tap.get_or_insert_with(|| {
                 Box::new(Tap {
                     dump: outlet.dump,
                     outlets: Vec::new(),
@@ -174,8 +176,8 @@ impl PartitionGuard<'_> {
     #[cold]
     pub(crate) fn drain_tap(&mut self) {
         send_together(std::slice::from_mut(self));
-        for half in self.halves.all_mut() {
-            half.observers.tap.take_if(|tap| {
+        for subpartition in self.subpartitions.all_mut() {
+            subpartition.observers.tap.take_if(|tap| {
                 tap.outlets.retain(|outlet| !outlet.is_ended());
                 tap.copies.retain(|copy| !copy.snapshot.is_ended());
                 tap.outlets.is_empty() && tap.copies.is_empty()
@@ -189,11 +191,14 @@ impl PartitionGuard<'_> {
 pub fn send_together(guards: &mut [PartitionGuard<'_>]) {
     let mut units: Vec<(Arc<Outlet>, outlet::Unit)> = Vec::new();
     for guard in guards {
-        let copy = guard.halves.get(Half::Ordered).copy();
+        let copy = guard
+            .subpartitions
+            .get(ConsistencyMode::Linearizable)
+            .replica();
         let reached = copy.map(|copy| (guard.id(), copy.position()));
-        for half in guard.halves.all_mut() {
-            half.finish_told();
-            let Some(tap) = &mut half.observers.tap else {
+        for subpartition in guard.subpartitions.all_mut() {
+            subpartition.finish_told();
+            let Some(tap) = &mut subpartition.observers.tap else {
                 continue;
             };
             let commands = std::mem::take(&mut tap.commands);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use coterie_base::lock::Mutex;
-use coterie_order::Position;
+use coterie_consensus::Position;
 use coterie_protocol::{DatabaseId, PartitionId};
 
 use super::commands::{Commands, Payload, end_transaction};
@@ -161,14 +161,14 @@ impl Outlet {
     ) -> Result<Vec<u8>, LoadError> {
         let (mut unit, mut copied, mut offsets) = (Unit::default(), 0, cut.offsets.into_iter());
         while let Some(((database, entry), offset)) = cut.pinned.read(store)?.zip(offsets.next()) {
-            if entry.cold_shelf_bytes() > value_bytes_max {
+            if entry.cold_page_bytes() > value_bytes_max {
                 return Err(LoadError::TooLarge(value_bytes_max));
             }
             if unit.commands.len() > self.limit_bytes {
                 return Err(LoadError::TooLarge(self.limit_bytes));
             }
             store.check_encoding(database, &entry, machine_bytes)?;
-            let loaded = entry.load_shelves();
+            let loaded = entry.load_pages();
             loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;
             unit.commands
                 .extend_from_slice(&cut.commands[copied..offset]);

@@ -143,7 +143,7 @@ impl Snapshot {
         } else if let Some(pool) = &self.pool
             && entry.is_large()
             && entry.allocated_bytes() > WHOLE_BYTES_MAX
-            && !partition.is_replicated()
+            && !partition.is_eventually_consistent()
         {
             let large = LargeKey::of(database, entry, pool);
             self.unread.lock().large.push(large);
@@ -245,7 +245,9 @@ impl Copying {
 impl PartitionGuard<'_> {
     /// Makes the present keys of a partition that has an outlet part of a snapshot.
     pub fn begin_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
-        for tap in (self.halves.all_mut()).filter_map(|half| half.observers.tap.as_mut()) {
+        for tap in (self.subpartitions.all_mut())
+            .filter_map(|subpartition| subpartition.observers.tap.as_mut())
+        {
             tap.copies.push(Copying {
                 snapshot: snapshot.clone(),
                 next: (DatabaseId::DEFAULT, 0),
@@ -257,13 +259,13 @@ impl PartitionGuard<'_> {
 
     /// Has the streams and module values with a name sent whole. Any database may have the one that a snapshot has pinned, after `SWAPDB`.
     pub fn restate_streams(&mut self, key: &[u8]) {
-        for half in self.halves.all_mut() {
-            for database in half.databases() {
-                if half
+        for subpartition in self.subpartitions.all_mut() {
+            for database in subpartition.databases() {
+                if subpartition
                     .entry(database, key)
                     .is_some_and(|it| it.module_tag().is_some() || it.kind() == Kind::Stream)
                 {
-                    half.tell_whole(database, key);
+                    subpartition.tell_whole(database, key);
                 }
             }
         }
@@ -272,8 +274,8 @@ impl PartitionGuard<'_> {
     /// Encodes the next keys for a snapshot. Returns whether the partition may have more.
     pub fn advance_snapshot(&mut self, snapshot: &Arc<Snapshot>) -> bool {
         let mut has_more = false;
-        for half in self.halves.all_mut() {
-            half.with_tap(|tap, partition| {
+        for subpartition in self.subpartitions.all_mut() {
+            subpartition.with_tap(|tap, partition| {
                 tap.copies.retain_mut(|copy| {
                     let is_wanted = Arc::ptr_eq(&copy.snapshot, snapshot);
                     let goes_on = is_wanted && copy.advance(partition, &mut tap.commands);

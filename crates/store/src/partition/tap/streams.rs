@@ -6,24 +6,24 @@ use super::{About, digits};
 use crate::effect::Effect;
 use crate::value::cold::Wait;
 use crate::{
-    Attribute, ColdShelf, GroupState, PendingState, StreamId, StreamMark, StreamView, decode_fields,
+    Attribute, ColdPage, GroupState, PendingState, StreamId, StreamMark, StreamView, decode_fields,
 };
 
 fn text(id: StreamId) -> Vec<u8> {
     format!("{}-{}", id.ms, id.sequence).into_bytes()
 }
 
-/// Returns `None` if a shelf can't be read. It is usually loaded, because of [`cold_to_tell`].
-fn load(shelf: Option<&ColdShelf>) -> Option<()> {
-    shelf.map_or(Some(()), |it| it.load(Wait::Block).ok())
+/// Returns `None` if a page can't be read. It is usually loaded, because of [`cold_to_tell`].
+fn load(page: Option<&ColdPage>) -> Option<()> {
+    page.map_or(Some(()), |it| it.load(Wait::Block).ok())
 }
 
-/// Returns the shelf that telling a new value of an attribute reads.
+/// Returns the page that telling a new value of an attribute reads.
 pub(super) fn cold_to_tell<'a>(
     stream: StreamView<'a>,
     name: &[u8],
     value: &[u8],
-) -> Option<&'a ColdShelf> {
+) -> Option<&'a ColdPage> {
     match Attribute::decode(name)? {
         Attribute::Mark => {
             let after = Bound::Excluded(StreamMark::decode(value)?.last_id);

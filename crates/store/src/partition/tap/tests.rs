@@ -1,4 +1,4 @@
-//! Tests of the entries and shelves that a tap reads.
+//! Tests of the entries and pages that a tap reads.
 
 use coterie_protocol::{PartitionId, Partitions};
 
@@ -15,7 +15,7 @@ fn apply(partition: &mut Partition, effect: &Effect<'_>) {
 }
 
 #[test]
-fn the_shelves_for_the_attributes_of_a_stream_can_be_preloaded() {
+fn the_pages_for_the_attributes_of_a_stream_can_be_preloaded() {
     let (store, disk) = (
         Store::new(Partitions::new(1).unwrap(), 1, 0),
         Arc::<Disk>::default(),
@@ -37,10 +37,10 @@ fn the_shelves_for_the_attributes_of_a_stream_can_be_preloaded() {
     let copy = partition
         .entry(DATABASE, key)
         .unwrap()
-        .shelf_copies(0)
+        .page_copies(0)
         .next()
         .unwrap();
-    assert!(partition.install_shelf(DATABASE, key, &copy, disk.append(key, &copy.encode())));
+    assert!(partition.install_page(DATABASE, key, &copy, disk.append(key, &copy.encode())));
     let id = StreamId::new(2, 0);
     let mark = StreamMark {
         last_id: id,
@@ -66,9 +66,9 @@ fn the_shelves_for_the_attributes_of_a_stream_can_be_preloaded() {
     ] {
         let name = &attribute.encode();
         let effect = Effect::AttributeSet { key, name, value };
-        partition.unload_shelves(DATABASE, key);
-        let shelf = partition.cold_to_tell(DATABASE, &effect).unwrap();
-        shelf.load(Wait::Block).unwrap();
+        partition.unload_pages(DATABASE, key);
+        let page = partition.cold_to_tell(DATABASE, &effect).unwrap();
+        page.load(Wait::Block).unwrap();
         let reads = disk.reads();
         apply(&mut partition, &effect);
         assert_eq!(disk.reads(), reads);

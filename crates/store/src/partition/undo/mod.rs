@@ -13,7 +13,7 @@ use crate::value::entry::{Entry, SavedText};
 pub(crate) const CLONE_ELEMENTS: Limit = Limit::new(256).in_unit_tests(1);
 
 /// State before a change: that of the whole key, or only of the elements that the change affects.
-pub struct Aside(Before);
+pub struct UndoImage(Before);
 
 enum Before {
     /// With the pinned count of a watched key, so that a creation that is undone aborts no transaction.
@@ -30,7 +30,7 @@ pub(crate) struct KeyBefore {
     pub remembered: Option<Entry>,
 }
 
-impl Aside {
+impl UndoImage {
     /// Whether this is the state of the whole key, so that it also covers further changes of the key.
     pub fn is_whole(&self) -> bool {
         matches!(self.0, Before::Key(..))
@@ -42,14 +42,14 @@ impl Partition {
     /// affected part is saved if possible. Otherwise this is a copy of the entry; or the entry itself,
     /// which is then removed, if the change does not need it and copying would take long. In a replicated
     /// partition it is always a copy.
-    pub fn set_aside(
+    pub fn save_undo_image(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
         version: Version,
-    ) -> Aside {
+    ) -> UndoImage {
         let Some(key) = effect.key() else {
-            return Aside(Before::Key(KeyBefore::default(), None));
+            return UndoImage(Before::Key(KeyBefore::default(), None));
         };
         // The change will also remove expired fields, and possibly the key with them.
         let now_ms = self.time_of(version);
@@ -61,7 +61,7 @@ impl Partition {
         {
             self.require_for(database, effect);
         }
-        self.require_shelves(database, effect);
+        self.require_pages(database, effect);
         let hash = self.hash(key);
         let found = self.keyspace(database).and_then(|k| k.find(key, hash));
         // After an expiry in the past, the next lookup removes the key, or a field that may be its last.
@@ -76,20 +76,21 @@ impl Partition {
         // A stub is cheap to copy.
         let resident = found_unexpired.filter(|entry| !entry.is_stub());
         if let Some(before) = resident.and_then(|entry| ElementsBefore::of(entry, effect)) {
-            return Aside(Before::Elements(Box::new(before)));
+            return UndoImage(Before::Elements(Box::new(before)));
         }
         if let Some(before) = resident.and_then(|entry| SavedElements::of(entry, effect)) {
-            return Aside(Before::Packed(Box::new(before)));
+            return UndoImage(Before::Packed(Box::new(before)));
         }
-        let found_plain = resident.filter(|_| !self.is_replicated());
+        let found_plain = resident.filter(|_| !self.is_eventually_consistent());
         if let Some(before) = found_plain.and_then(|entry| SavedText::of(entry, effect)) {
-            return Aside(Before::Text(Box::new(before)));
+            return UndoImage(Before::Text(Box::new(before)));
         }
-        let beside = self.replica.as_ref().and_then(|r| r.get(database));
+        let beside = self.merge_state.as_ref().and_then(|r| r.get(database));
         let remembered = beside.and_then(|beside| beside.remembered.find(key, hash));
         let remembered = remembered.map(Entry::duplicate);
-        let is_moved = !self.is_replicated() && found.is_some_and(|it| is_dispensable(it, effect));
-        let births = self.births.pinned(database, hash);
+        let is_moved =
+            !self.is_eventually_consistent() && found.is_some_and(|it| is_dispensable(it, effect));
+        let creations = self.creations.pinned(database, hash);
         let live = if is_moved {
             self.tell(database, &Effect::Delete { key });
             let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
@@ -97,7 +98,7 @@ impl Partition {
         } else {
             found.map(Entry::duplicate)
         };
-        Aside(Before::Key(KeyBefore { live, remembered }, births))
+        UndoImage(Before::Key(KeyBefore { live, remembered }, creations))
     }
 
     /// Puts another entry in the place of a key, until that is undone. `None` if the database has no keyspace for it.
@@ -106,7 +107,7 @@ impl Partition {
         database: DatabaseId,
         key: &[u8],
         entry: Option<Entry>,
-    ) -> Option<Aside> {
+    ) -> Option<UndoImage> {
         // At the next change, a snapshot would take the substitute for the key.
         self.preserve(database, key);
         let (hash, live) = (self.hash(key), self.detach(database, key));
@@ -117,13 +118,13 @@ impl Partition {
                 keyspace.insert(hash, entry);
             })?;
         }
-        let births = self.births.pinned(database, hash);
-        Some(Aside(Before::Key(
+        let creations = self.creations.pinned(database, hash);
+        Some(UndoImage(Before::Key(
             KeyBefore {
                 live,
                 remembered: None,
             },
-            births,
+            creations,
         )))
     }
 
@@ -133,8 +134,8 @@ impl Partition {
         self.change(database, |keyspace, _| keyspace.remove(key, hash))?
     }
 
-    /// Undoes the changes of a key, given the state that [`Partition::set_aside`] has saved.
-    pub fn undo(&mut self, database: DatabaseId, key: &[u8], before: Aside) {
+    /// Undoes the changes of a key, given the state that [`Partition::save_undo_image`] has saved.
+    pub fn undo(&mut self, database: DatabaseId, key: &[u8], before: UndoImage) {
         if let Before::Elements(elements) = &before.0
             && self.marks_items(database, key)
         {
@@ -144,12 +145,14 @@ impl Partition {
             return self.changing_items((database, key), &fields, undo);
         }
         let hash = self.hash(key);
-        let is_replicated = self.is_replicated();
+        let is_eventually_consistent = self.is_eventually_consistent();
         match before.0 {
-            Before::Key(before, _) if is_replicated => self.undo_merge(database, key, before),
-            Before::Key(before, births) => {
-                if let Some(births) = births {
-                    self.births.pin(database, hash, births);
+            Before::Key(before, _) if is_eventually_consistent => {
+                self.undo_merge(database, key, before)
+            }
+            Before::Key(before, creations) => {
+                if let Some(creations) = creations {
+                    self.creations.pin(database, hash, creations);
                 }
                 self.change(database, |keyspace, _| {
                     keyspace.remove(key, hash);
@@ -170,7 +173,7 @@ impl Partition {
                     keyspace.update(key, hash, |entry| before.put_back(entry))
                 });
             }
-            Before::Elements(before) if is_replicated => {
+            Before::Elements(before) if is_eventually_consistent => {
                 self.undo_merged_elements(database, key, *before);
             }
             Before::Elements(mut before) => {
@@ -199,8 +202,8 @@ impl Partition {
     }
 
     /// Discards saved state that is no longer needed.
-    pub fn discard(&mut self, aside: Aside) {
-        if let Before::Key(before, _) = aside.0
+    pub fn discard(&mut self, undo_image: UndoImage) {
+        if let Before::Key(before, _) = undo_image.0
             && let Some(entry) = before.live
         {
             discard(&mut self.garbage, entry);

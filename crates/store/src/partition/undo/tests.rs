@@ -1,6 +1,6 @@
 //! A small change of a large key saves little, and is undone exactly.
 
-use coterie_protocol::{Actor, PartitionId};
+use coterie_protocol::{Incarnation, PartitionId, Stamp};
 use proptest::prelude::*;
 
 use super::*;
@@ -23,20 +23,27 @@ fn member(element: &[u8]) -> Effect<'_> {
 }
 
 /// Makes a change as a transaction does.
-fn change(partition: &mut Partition, effect: &Effect<'_>) -> Aside {
+fn change(partition: &mut Partition, effect: &Effect<'_>) -> UndoImage {
     let (version, access) = (partition.clock().next(NOW_MS), AccessClock::new(0, None));
-    let before = partition.set_aside(DATABASE, effect, version);
-    match partition.is_replicated() {
-        true => _ = partition.merge(DATABASE, effect, Stamp::new(version, Actor(1)), &access),
+    let before = partition.save_undo_image(DATABASE, effect, version);
+    match partition.is_eventually_consistent() {
+        true => {
+            _ = partition.merge(
+                DATABASE,
+                effect,
+                Stamp::new(version, Incarnation(1)),
+                &access,
+            )
+        }
         false => partition.apply(DATABASE, effect, version, &access),
     }
     before
 }
 
-fn with_large_keys(is_replicated: bool) -> Partition {
+fn with_large_keys(is_eventually_consistent: bool) -> Partition {
     let mut partition = Partition::new(PartitionId(0), 7);
     partition.set_change_time(Some(NOW_MS));
-    partition.set_replicated(is_replicated);
+    partition.set_eventually_consistent(is_eventually_consistent);
     let put = Effect::Put {
         key: TEXT,
         value: &[b'x'; 2000],
@@ -67,11 +74,11 @@ fn a_put_that_is_undone_does_not_count_as_a_creation() {
     let mut partition = with_large_keys(false);
     change(&mut partition, &put(b"expired", Some(NOW_MS - 1)));
     for key in [TEXT, SET, b"expired", b"new"] {
-        partition.pin_births(DATABASE, key);
-        let births = partition.births(DATABASE, key);
+        partition.pin_creations(DATABASE, key);
+        let creations = partition.creations(DATABASE, key);
         let before = change(&mut partition, &put(key, None));
         partition.undo(DATABASE, key, before);
-        assert_eq!(partition.births(DATABASE, key), births);
+        assert_eq!(partition.creations(DATABASE, key), creations);
     }
 }
 
@@ -98,9 +105,9 @@ proptest! {
     fn changes_are_undone_in_reverse(
         steps in prop::collection::vec((0..6u8, 0..3000u16, prop::option::of(NOW_MS - 1..NOW_MS + 4)), 1..12),
         kept in 0..4usize,
-        is_replicated in any::<bool>(),
+        is_eventually_consistent in any::<bool>(),
     ) {
-        let mut partition = with_large_keys(is_replicated);
+        let mut partition = with_large_keys(is_eventually_consistent);
         let (mut before, mut saved) = (seen(&partition), Vec::new());
         for (index, (what, number, at)) in steps.into_iter().enumerate() {
             let (bytes, is_kept) = (number.to_be_bytes(), index < kept);
@@ -108,7 +115,7 @@ proptest! {
             let effect = match what {
                 0 => Effect::ExpireAt { key: SET, at },
                 1 => Effect::ExpireAt { key: TEXT, at },
-                2..4 if !is_replicated => Effect::Splice { key: TEXT, offset: number.into(), bytes: &bytes },
+                2..4 if !is_eventually_consistent => Effect::Splice { key: TEXT, offset: number.into(), bytes: &bytes },
                 _ => member(&bytes),
             };
             let key = if effect.key() == Some(SET) { SET } else { TEXT };
@@ -120,8 +127,8 @@ proptest! {
                 saved.clear();
             }
         }
-        for (key, aside) in saved.into_iter().rev() {
-            partition.undo(DATABASE, key, aside);
+        for (key, undo_image) in saved.into_iter().rev() {
+            partition.undo(DATABASE, key, undo_image);
         }
         partition.allocated_bytes();
         prop_assert_eq!(seen(&partition), before);

@@ -1,7 +1,7 @@
-//! A shelf on disk: its stub, its record, and reading it.
+//! A page on disk: its stub, its record, and reading it.
 //!
 //! The record has the key that the list or stream had then. Its value is the blocks as they are in memory, each behind its length as
-//! a varint. A chunk of a module value is a shelf too, of [`Kind::String`], and its record has just its bytes.
+//! a varint. A chunk of a module value is a page too, of [`Kind::String`], and its record has just its bytes.
 
 use std::any::Any;
 use std::sync::atomic::AtomicBool;
@@ -11,13 +11,13 @@ use std::sync::{Arc, OnceLock};
 use coterie_disk::tier::{Address, Loaded};
 use coterie_types::chunks::{Chunk, ChunkBytes, ColdBytes};
 
-use super::{Block, BlockView, ShelfSource, varint};
+use super::{Block, BlockView, PageSource, varint};
 use crate::effect::Kind;
 use crate::value::cold::{ColdError, Wait};
 
-/// The facts about a cold shelf that need no read. Checkpoints store them.
+/// The facts about a cold page that need no read. Checkpoints store them.
 #[derive(Clone, Copy)]
-pub(super) struct ShelfStub {
+pub(super) struct PageStub {
     pub kind: Kind,
     pub address: Address,
     /// Names of the elements at the ends.
@@ -29,38 +29,38 @@ pub(super) struct ShelfStub {
     pub bytes: u32,
 }
 
-/// The decoded record of a shelf.
+/// The decoded record of a page.
 #[derive(Clone)]
 enum Decoded {
     Blocks(Arc<Vec<Block>>),
     Chunk(Arc<[u8]>),
 }
 
-/// A shelf on disk. It keeps its file from being deleted.
-pub struct ColdShelf {
-    pub(super) stub: ShelfStub,
+/// A page on disk. It keeps its file from being deleted.
+pub struct ColdPage {
+    pub(super) stub: PageStub,
     key: Arc<[u8]>,
-    source: Arc<ShelfSource>,
+    source: Arc<PageSource>,
     /// Counted by the source, since readers can't update the memory account of the key.
     loaded: OnceLock<Decoded>,
     is_read_ahead: AtomicBool,
 }
 
-impl ColdShelf {
-    /// Number of shelves that should be given to [`ColdShelf::preload_chunks`] at once.
+impl ColdPage {
+    /// Number of pages that should be given to [`ColdPage::preload_chunks`] at once.
     pub const BATCH: usize = 64;
 
-    /// The address of a shelf whose record was found damaged. There is no such file.
+    /// The address of a page whose record was found damaged. There is no such file.
     pub const LOST: Address = Address {
         file: 0,
         offset: 0,
         size: 1,
     };
 
-    pub(super) fn new(stub: ShelfStub, key: Arc<[u8]>, source: Arc<ShelfSource>) -> Self {
+    pub(super) fn new(stub: PageStub, key: Arc<[u8]>, source: Arc<PageSource>) -> Self {
         source.add(&stub, &key);
         let loaded = OnceLock::new();
-        ColdShelf {
+        ColdPage {
             stub,
             key,
             source,
@@ -69,10 +69,10 @@ impl ColdShelf {
         }
     }
 
-    /// The same shelf at an address, not loaded.
+    /// The same page at an address, not loaded.
     pub(crate) fn at(&self, address: Address) -> Self {
-        ColdShelf::new(
-            ShelfStub {
+        ColdPage::new(
+            PageStub {
                 address,
                 ..self.stub
             },
@@ -81,9 +81,9 @@ impl ColdShelf {
         )
     }
 
-    /// The same shelf as a part of another key, not loaded.
+    /// The same page as a part of another key, not loaded.
     pub(crate) fn of_key(&self, key: &[u8]) -> Self {
-        ColdShelf::new(self.stub, self.source.list(key), self.source.clone())
+        ColdPage::new(self.stub, self.source.list(key), self.source.clone())
     }
 
     pub fn address(&self) -> Address {
@@ -144,7 +144,7 @@ impl ColdShelf {
     /// The contents, for code that can't fail.
     ///
     /// # Panics
-    /// If the shelf is not [loaded](ColdShelf::load), and a blocking read fails.
+    /// If the page is not [loaded](ColdPage::load), and a blocking read fails.
     #[cold]
     fn contents(&self) -> &Decoded {
         (self.loaded(Wait::Block)).unwrap_or_else(|error| {
@@ -152,7 +152,7 @@ impl ColdShelf {
         })
     }
 
-    /// The same for a shelf of a list or stream.
+    /// The same for a page of a list or stream.
     pub(super) fn blocks(&self) -> &Arc<Vec<Block>> {
         match self.contents() {
             Decoded::Blocks(blocks) => blocks,
@@ -194,12 +194,12 @@ impl ColdShelf {
         out.extend_from_slice(&self.key);
     }
 
-    /// Reads the bytes of [`ColdShelf::encode_stub`]; `None` if they are malformed.
-    pub(crate) fn decode_stub(mut bytes: &[u8], source: &Arc<ShelfSource>) -> Option<Self> {
+    /// Reads the bytes of [`ColdPage::encode_stub`]; `None` if they are malformed.
+    pub(crate) fn decode_stub(mut bytes: &[u8], source: &Arc<PageSource>) -> Option<Self> {
         fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
             bytes.split_off(..N)?.try_into().ok()
         }
-        let stub = ShelfStub {
+        let stub = PageStub {
             kind: Kind::from_u8(*bytes.split_off_first()?)?,
             address: Address::from_bytes(take(&mut bytes)?),
             first: u128::from_le_bytes(take(&mut bytes)?),
@@ -213,19 +213,19 @@ impl ColdShelf {
             _ => false,
         };
         (fits_kind && stub.first <= stub.last && stub.bytes > 0)
-            .then(|| ColdShelf::new(stub, source.list(bytes), source.clone()))
+            .then(|| ColdPage::new(stub, source.list(bytes), source.clone()))
     }
 }
 
-/// Shelves that are chunks.
-impl ColdShelf {
+/// Pages that are chunks.
+impl ColdPage {
     pub(crate) fn for_chunk(
         chunk: &Chunk,
         address: Address,
         key: &[u8],
-        source: &Arc<ShelfSource>,
+        source: &Arc<PageSource>,
     ) -> Self {
-        let stub = ShelfStub {
+        let stub = PageStub {
             kind: Kind::String,
             address,
             first: chunk.first.into(),
@@ -233,11 +233,11 @@ impl ColdShelf {
             len: chunk.count,
             bytes: chunk.length() as u32,
         };
-        ColdShelf::new(stub, source.list(key), source.clone())
+        ColdPage::new(stub, source.list(key), source.clone())
     }
 
-    /// Returns the shelf of a chunk that is on disk.
-    pub fn of(chunk: &Chunk) -> Option<&ColdShelf> {
+    /// Returns the page of a chunk that is on disk.
+    pub fn of(chunk: &Chunk) -> Option<&ColdPage> {
         match &chunk.bytes {
             ChunkBytes::Resident(_) => None,
             ChunkBytes::Cold(stub) => (&**stub as &dyn Any).downcast_ref(),
@@ -260,19 +260,19 @@ impl ColdShelf {
         }
     }
 
-    /// Reads the chunks among some shelves concurrently, since they are small. Loads find them until the result is dropped. Blocks.
-    pub fn preload_chunks(shelves: &[&ColdShelf]) -> Vec<Loaded> {
-        let missing = shelves
+    /// Reads the chunks among some pages concurrently, since they are small. Loads find them until the result is dropped. Blocks.
+    pub fn preload_chunks(pages: &[&ColdPage]) -> Vec<Loaded> {
+        let missing = pages
             .iter()
             .filter(|it| it.is_chunk() && !it.is_loaded() && !it.is_lost());
         match &Vec::from_iter(missing.map(|it| it.address()))[..] {
             [] | [_] => Vec::new(),
-            addresses => shelves[0].source.values.preload(addresses),
+            addresses => pages[0].source.values.preload(addresses),
         }
     }
 }
 
-impl ShelfStub {
+impl PageStub {
     fn chunk(self, bytes: ChunkBytes) -> Chunk {
         Chunk {
             first: self.first as u64,
@@ -283,7 +283,7 @@ impl ShelfStub {
     }
 }
 
-impl ColdBytes for ColdShelf {
+impl ColdBytes for ColdPage {
     fn length(&self) -> usize {
         self.stub.bytes as usize
     }
@@ -296,7 +296,7 @@ impl ColdBytes for ColdShelf {
     }
 }
 
-impl Drop for ColdShelf {
+impl Drop for ColdPage {
     fn drop(&mut self) {
         self.source.remove(&self.stub, &self.key, self.is_loaded());
     }
@@ -312,8 +312,8 @@ pub(super) fn encode_record(blocks: &[Block]) -> Vec<u8> {
     record
 }
 
-/// Returns `None` if the record is malformed, or that of another shelf.
-fn decode_record(stub: &ShelfStub, mut record: &[u8]) -> Option<Vec<Block>> {
+/// Returns `None` if the record is malformed, or that of another page.
+fn decode_record(stub: &PageStub, mut record: &[u8]) -> Option<Vec<Block>> {
     let mut blocks = Vec::new();
     while !record.is_empty() {
         let mut at = 0;

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | number of elements | nothing follows if it is 0 |
 //! | bytes of the heads, beyond one for each element | |
-//! | first name | two: its steps from position 0 in zigzag coding, then the rest with the actor |
+//! | first name | two: its steps from position 0 in zigzag coding, then the rest with the incarnation |
 //! | last name | the same. Left out if each head has one byte, since there are no gaps then |
 
 use std::ops::Deref;

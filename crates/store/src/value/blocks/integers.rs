@@ -1,4 +1,4 @@
-//! Integers among the values of a list. Only in memory and in cold shelves: blocks in effects have all values as they are.
+//! Integers among the values of a list. Only in memory and in cold pages: blocks in effects have all values as they are.
 //!
 //! | stored value | stands for |
 //! | --- | --- |

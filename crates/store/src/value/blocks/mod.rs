@@ -5,7 +5,7 @@
 //! | [`BlockView`] | reads some hundred elements from borrowed bytes; documents their layout |
 //! | [`Block`] | owns such bytes, and changes them |
 //! | [`Blocks`] | any number of blocks, with access by name and by index |
-//! | [`ColdShelf`] | some dozen of those blocks, on disk |
+//! | [`ColdPage`] | some dozen of those blocks, on disk |
 //!
 //! The *name* of an element is its position in a list or its ID in a stream, as a number of the same order.
 
@@ -16,8 +16,8 @@ mod fields;
 mod inline;
 mod integers;
 mod items;
-mod shelf;
-mod shelves;
+mod page;
+mod pages;
 mod snapshot;
 mod source;
 mod spilling;
@@ -27,15 +27,15 @@ pub(crate) mod varint;
 mod view;
 
 pub use block::Block;
-pub use cold::ColdShelf;
+pub use cold::ColdPage;
 pub use edit::EndEdit;
 pub use fields::Fields;
 pub use integers::{coded, decoded};
 pub use items::{Item, Items};
-pub use shelves::Blocks;
-pub use snapshot::Shelves;
-pub(crate) use source::ShelfSource;
-pub use spilling::ShelfCopy;
+pub use pages::Blocks;
+pub use snapshot::Pages;
+pub(crate) use source::PageSource;
+pub use spilling::PageCopy;
 pub use view::{BlockView, LEN_MAX};
 
 use crate::effect::Kind;

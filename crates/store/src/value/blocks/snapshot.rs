@@ -1,21 +1,21 @@
-//! Reads a snapshot of a list's or stream's elements one shelf at a time, without a lock.
+//! Reads a snapshot of a list's or stream's elements one page at a time, without a lock.
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::shelf::Shelf;
-use super::{BlockView, Blocks, ColdShelf};
+use super::page::Page;
+use super::{BlockView, Blocks, ColdPage};
 use crate::value::cold::{ColdError, Wait};
 
-/// The shelves that are still to be read. Their files stay until then.
-pub struct Shelves {
-    unread: VecDeque<Shelf>,
+/// The pages that are still to be read. Their files stay until then.
+pub struct Pages {
+    unread: VecDeque<Page>,
     /// The first names of those that a writer has copied or removed, and their memory.
     saved: BTreeSet<u128>,
     saved_bytes: usize,
 }
 
-impl Shelf {
-    /// Visits the blocks. A cold shelf is read with a blocking call, and does not stay loaded.
+impl Page {
+    /// Visits the blocks. A cold page is read with a blocking call, and does not stay loaded.
     fn visit(&self, visit: &mut dyn FnMut(BlockView<'_>)) -> Result<(), ColdError> {
         let read = self.cold().map(|cold| cold.read(Wait::Block)).transpose()?;
         for block in read.as_ref().unwrap_or_else(|| self.blocks()).iter() {
@@ -26,23 +26,23 @@ impl Shelf {
 }
 
 impl Blocks {
-    pub(crate) fn snapshot(&self) -> Shelves {
-        Shelves::of(self.shelves.iter().cloned())
+    pub(crate) fn snapshot(&self) -> Pages {
+        Pages::of(self.pages.iter().cloned())
     }
 
-    /// Visits all blocks, with only one cold shelf in memory at a time. Blocks for those.
+    /// Visits all blocks, with only one cold page in memory at a time. Blocks for those.
     pub(crate) fn try_for_each(
         &self,
         visit: &mut dyn FnMut(BlockView<'_>),
     ) -> Result<(), ColdError> {
-        self.shelves.iter().try_for_each(|shelf| shelf.visit(visit))
+        self.pages.iter().try_for_each(|page| page.visit(visit))
     }
 }
 
-impl Shelves {
-    fn of(shelves: impl IntoIterator<Item = Shelf>) -> Self {
-        Shelves {
-            unread: shelves.into_iter().collect(),
+impl Pages {
+    fn of(pages: impl IntoIterator<Item = Page>) -> Self {
+        Pages {
+            unread: pages.into_iter().collect(),
             saved: BTreeSet::new(),
             saved_bytes: 0,
         }
@@ -57,45 +57,45 @@ impl Shelves {
         self.saved_bytes
     }
 
-    /// Counts the shelves that a change from one name to another stops sharing. A name between two belongs to the earlier one.
+    /// Counts the pages that a change from one name to another stops sharing. A name between two belongs to the earlier one.
     pub(crate) fn note_change(&mut self, first: u128, last: u128) {
         let [from, to] =
             [first, last].map(|name| self.unread.partition_point(|it| it.first() <= name));
-        for shelf in self.unread.range(from.saturating_sub(1).min(to)..to) {
-            if self.saved.insert(shelf.first()) {
-                self.saved_bytes += shelf.bytes;
+        for page in self.unread.range(from.saturating_sub(1).min(to)..to) {
+            if self.saved.insert(page.first()) {
+                self.saved_bytes += page.bytes;
             }
         }
     }
 
-    /// Splits off the next shelf.
-    pub(crate) fn take_next(&mut self) -> Option<Shelves> {
-        let shelf = self.unread.pop_front()?;
-        if self.saved.remove(&shelf.first()) {
-            self.saved_bytes -= shelf.bytes;
+    /// Splits off the next page.
+    pub(crate) fn take_next(&mut self) -> Option<Pages> {
+        let page = self.unread.pop_front()?;
+        if self.saved.remove(&page.first()) {
+            self.saved_bytes -= page.bytes;
         }
-        Some(Shelves::of([shelf]))
+        Some(Pages::of([page]))
     }
 
-    pub(crate) fn first_cold(&self, count: usize) -> Shelves {
+    pub(crate) fn first_cold(&self, count: usize) -> Pages {
         let first = self.unread.iter().take(count);
-        Shelves::of(first.filter(|it| it.cold().is_some()).cloned())
+        Pages::of(first.filter(|it| it.cold().is_some()).cloned())
     }
 
-    /// The next shelf, if it is cold.
-    pub(crate) fn next_cold(&self) -> Option<&ColdShelf> {
+    /// The next page, if it is cold.
+    pub(crate) fn next_cold(&self) -> Option<&ColdPage> {
         self.unread.front()?.cold()
     }
 
-    /// Checks that the first shelves can be read. Blocks.
+    /// Checks that the first pages can be read. Blocks.
     pub fn verify(&self, count: usize) -> Result<(), ColdError> {
         self.unread
             .iter()
             .take(count)
-            .try_for_each(|shelf| shelf.visit(&mut |_| {}))
+            .try_for_each(|page| page.visit(&mut |_| {}))
     }
 
-    /// Drops the next shelf. Returns whether there are more.
+    /// Drops the next page. Returns whether there are more.
     pub fn skip(&mut self) -> bool {
         self.take_next();
         self.has_more()
@@ -107,7 +107,7 @@ impl Shelves {
     ) -> Result<bool, ColdError> {
         self.unread
             .front()
-            .map(|shelf| shelf.visit(visit))
+            .map(|page| page.visit(visit))
             .transpose()?;
         Ok(self.skip())
     }

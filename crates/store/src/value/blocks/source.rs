@@ -1,4 +1,4 @@
-//! The state that all cold shelves of a store share: where they are read from, and their accounts.
+//! The state that all cold pages of a store share: where they are read from, and their accounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,23 +9,23 @@ use coterie_base::lock::{Mutex, place};
 use coterie_disk::tier::{Address, FileId};
 use smallvec::SmallVec;
 
-use super::cold::{ColdShelf, ShelfStub};
+use super::cold::{ColdPage, PageStub};
 use crate::Kind;
 use crate::value::cold::ColdSource;
 
-/// The records that shelves address.
+/// The records that pages address.
 #[derive(Default)]
 struct Records {
-    /// The key of each such shelf. After `RENAME` or `COPY`, it is not the one in the record.
+    /// The key of each such page. After `RENAME` or `COPY`, it is not the one in the record.
     holders: BTreeMap<Address, SmallVec<Arc<[u8]>, 1>>,
     /// The first number of each chunk among them. A value can have too many chunks to search for an address.
     chunks: BTreeMap<Address, u64>,
-    /// A shared record counts once, but each lost shelf counts.
+    /// A shared record counts once, but each lost page counts.
     live_bytes: BTreeMap<FileId, u64>,
 }
 
-/// Counts every cold shelf that exists, also in snapshots and in state that is saved for a rollback.
-pub struct ShelfSource {
+/// Counts every cold page that exists, also in snapshots and in state that is saved for a rollback.
+pub struct PageSource {
     pub(super) values: Arc<dyn ColdSource>,
     /// Of the last rank, since a snapshot may be dropped under any lock.
     records: Mutex<Records, { place::LOG_FILE }>,
@@ -35,9 +35,9 @@ pub struct ShelfSource {
     keys: Mutex<BTreeSet<Arc<[u8]>>>,
 }
 
-impl ShelfSource {
+impl PageSource {
     pub fn new(values: Arc<dyn ColdSource>) -> Arc<Self> {
-        Arc::new(ShelfSource {
+        Arc::new(PageSource {
             values,
             records: Mutex::new(Records::default()),
             value_bytes: AtomicUsize::new(0),
@@ -46,7 +46,7 @@ impl ShelfSource {
         })
     }
 
-    /// Adds a key to [`ShelfSource::keys`], and returns the copy that its shelves share.
+    /// Adds a key to [`PageSource::keys`], and returns the copy that its pages share.
     pub(super) fn list(&self, key: &[u8]) -> Arc<[u8]> {
         let mut keys = self.keys.lock();
         let shared = keys.get(key).cloned().unwrap_or_else(|| key.into());
@@ -54,19 +54,19 @@ impl ShelfSource {
         shared
     }
 
-    /// The keys that have cold shelves, in any database or snapshot.
+    /// The keys that have cold pages, in any database or snapshot.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         let mut keys = self.keys.lock();
         keys.retain(|key| Arc::strong_count(key) > 1);
         keys.iter().map(|key| key.to_vec()).collect()
     }
 
-    /// Stored bytes that shelves address, by file.
+    /// Stored bytes that pages address, by file.
     pub fn live_bytes(&self) -> BTreeMap<FileId, u64> {
         self.records.lock().live_bytes.clone()
     }
 
-    /// The keys that have a shelf at an address, in any database or snapshot.
+    /// The keys that have a page at an address, in any database or snapshot.
     pub fn holders(&self, address: Address) -> BTreeSet<Arc<[u8]>> {
         let records = self.records.lock();
         records
@@ -83,7 +83,7 @@ impl ShelfSource {
         self.records.lock().chunks.get(&address).copied()
     }
 
-    /// Memory that all cold shelves would take, in bytes.
+    /// Memory that all cold pages would take, in bytes.
     pub fn value_bytes(&self) -> usize {
         self.value_bytes.load(Relaxed)
     }
@@ -93,11 +93,11 @@ impl ShelfSource {
         self.loaded_bytes.load(Relaxed)
     }
 
-    pub(super) fn add(&self, stub: &ShelfStub, key: &Arc<[u8]>) {
+    pub(super) fn add(&self, stub: &PageStub, key: &Arc<[u8]>) {
         self.value_bytes.fetch_add(stub.bytes as usize, Relaxed);
         let records = &mut *self.records.lock();
         let holders = records.holders.entry(stub.address).or_default();
-        if holders.is_empty() || stub.address == ColdShelf::LOST {
+        if holders.is_empty() || stub.address == ColdPage::LOST {
             *records.live_bytes.entry(stub.address.file).or_default() +=
                 u64::from(stub.address.size);
         }
@@ -111,7 +111,7 @@ impl ShelfSource {
         self.loaded_bytes.fetch_add(bytes, Relaxed);
     }
 
-    pub(super) fn remove(&self, stub: &ShelfStub, key: &Arc<[u8]>, is_loaded: bool) {
+    pub(super) fn remove(&self, stub: &PageStub, key: &Arc<[u8]>, is_loaded: bool) {
         self.value_bytes.fetch_sub(stub.bytes as usize, Relaxed);
         if is_loaded {
             self.loaded_bytes.fetch_sub(stub.bytes as usize, Relaxed);
@@ -124,7 +124,7 @@ impl ShelfSource {
         if holders.is_empty() {
             records.holders.remove(&stub.address);
             records.chunks.remove(&stub.address);
-        } else if stub.address != ColdShelf::LOST {
+        } else if stub.address != ColdPage::LOST {
             return;
         }
         let files = &mut records.live_bytes;

@@ -149,7 +149,7 @@ impl ColdSource for Disk {
 }
 
 impl Disk {
-    fn write(&self, copy: &ShelfCopy) -> Address {
+    fn write(&self, copy: &PageCopy) -> Address {
         let mut records = self.0.lock();
         records.push(copy.encode().into());
         Address {
@@ -166,7 +166,7 @@ proptest! {
     #[test]
     fn spilling_changes_nothing(kind in kind(), edits in prop::collection::vec((edit(), 1..4usize), 1..30)) {
         let disk = Arc::new(Disk::default());
-        let source = ShelfSource::new(disk.clone());
+        let source = PageSource::new(disk.clone());
         let mut present = (Blocks::new(kind), Model::new());
         let mut snapshot = present.clone();
         for (edit, nth) in edits {

@@ -175,7 +175,7 @@ fn entry_of(element: &[u8], register: Register, mark: Stamp) -> (Entry, bool) {
         encoding,
         expire_at,
         version: stamp.version,
-        actor: stamp.actor,
+        incarnation: stamp.incarnation,
         access: 0,
     };
     (Entry::with_text(&parts, text, metadata), is_seen)

@@ -12,10 +12,10 @@ mod history;
 mod layout;
 mod list;
 mod order;
+mod paged;
 mod producers;
 mod ranges;
 mod reading;
-mod shelved;
 mod small;
 mod stream;
 mod telling;
@@ -45,11 +45,11 @@ pub use groups::{Consumer, Group, Pending};
 pub use list::{ListChange, ListView, Position, insert_changes};
 pub use order::Field;
 pub use order::FieldRange;
+pub use paged::Paged;
+pub use paged::Part;
 pub use producers::{Idempotence, Producers, Receipts};
 pub(crate) use ranges::Bounds;
 pub use reading::Slice;
-pub use shelved::Part;
-pub use shelved::Shelved;
 pub(crate) use small::{SavedElements, Small, SmallMut, can_be_small, packed};
 pub use stream::{
     Attribute, ConsumerState, GroupState, PendingState, StreamId, StreamMark, StreamView,
@@ -261,7 +261,7 @@ impl Collection {
     pub(crate) fn set_until(&mut self, element: &[u8], value: &[u8], expire_at: Option<u64>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
             if let Some(name) = name_of(self.kind, element) {
-                self.readers.keep_shelves(name, name);
+                self.readers.keep_pages(name, name);
                 blocks.set(name, value);
             }
             return;
@@ -294,7 +294,7 @@ impl Collection {
     /// Sets all elements of a block. Only for databases that are not replicated.
     pub(crate) fn set_block(&mut self, block: BlockView<'_>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
-            self.readers.keep_shelves(block.end(true), block.end(false));
+            self.readers.keep_pages(block.end(true), block.end(false));
             blocks.set_all(block);
         }
     }
@@ -303,7 +303,7 @@ impl Collection {
     pub fn remove(&mut self, element: &[u8]) {
         match (&mut self.elements, name_of(self.kind, element)) {
             (Elements::Blocks(blocks), Some(name)) => {
-                self.readers.keep_shelves(name, name);
+                self.readers.keep_pages(name, name);
                 blocks.remove(name);
             }
             _ => drop(self.take_entry(element)),

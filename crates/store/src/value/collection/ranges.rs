@@ -83,7 +83,7 @@ impl Collection {
         else {
             return self.remove_ranks(self.indices(bounds));
         };
-        self.readers.keep_shelves(first, last);
+        self.readers.keep_pages(first, last);
         let cut = blocks.remove_range(first, last);
         (cut.len() > 0)
             .then(|| Collection::of(self.kind, Elements::Blocks(Box::new(cut)), self.seed))

@@ -30,10 +30,10 @@ impl Slice {
 impl Readers {
     /// Must be called before elements in blocks change, from one name to another.
     #[inline]
-    pub(super) fn keep_shelves(&mut self, first: u128, last: u128) {
+    pub(super) fn keep_pages(&mut self, first: u128, last: u128) {
         self.before_change(|unread, _| {
-            if let Unread::Shelves(shelves) = unread {
-                shelves.note_change(first, last);
+            if let Unread::Pages(pages) = unread {
+                pages.note_change(first, last);
             }
         });
     }
@@ -48,7 +48,7 @@ impl Collection {
     /// Begins a snapshot of the elements.
     pub fn snapshot(&self, pool: &Arc<MemoryPool>, may_fail: bool) -> Snapshot {
         let unread = match self.blocks() {
-            Some(blocks) => Unread::Shelves(blocks.snapshot()),
+            Some(blocks) => Unread::Pages(blocks.snapshot()),
             None => Unread::Elements(Box::new(UnreadElements::new(self.len(), self.seed))),
         };
         self.readers.add(unread, pool, may_fail)

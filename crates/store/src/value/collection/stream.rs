@@ -362,8 +362,8 @@ impl<'a> StreamView<'a> {
     pub fn mark(self) -> StreamMark {
         let mut mark = self.written_mark();
         let from = match self.cold_at_mark() {
-            // This counts some entries twice, but without a mark not even a trim could remove the shelf.
-            Some(shelf) if shelf.is_lost() => Bound::Included(StreamId::of_name(shelf.first())),
+            // This counts some entries twice, but without a mark not even a trim could remove the page.
+            Some(page) if page.is_lost() => Bound::Included(StreamId::of_name(page.first())),
             _ => Bound::Excluded(mark.last_id),
         };
         let since = self.indices(from, Bound::Unbounded);
@@ -378,7 +378,7 @@ impl<'a> StreamView<'a> {
         value.and_then(StreamMark::decode).unwrap_or_default()
     }
 
-    /// ID of the entry at an index. Those at the ends need no cold shelf.
+    /// ID of the entry at an index. Those at the ends need no cold page.
     #[inline]
     pub fn id_at(self, index: usize) -> Option<StreamId> {
         match self.0.blocks() {

@@ -3,7 +3,7 @@
 use coterie_protocol::Stamp;
 
 use super::buffer::{Buffer, Memory};
-use super::raw::{ACTOR, Boxed, EXPIRES, FLAGS_AT, STUB};
+use super::raw::{Boxed, EXPIRES, FLAGS_AT, INCARNATION, STUB};
 use super::{Entry, INLINE_VALUE_BYTES_MAX, Parts, Tail};
 use crate::effect::StringEncoding;
 use crate::value::snapshot::Readers;
@@ -12,20 +12,20 @@ impl Entry {
     /// Sets the stamp of the last change.
     pub(crate) fn set_stamp(&mut self, stamp: Stamp) {
         self.set_version(stamp.version);
-        if self.actor() == stamp.actor {
+        if self.incarnation() == stamp.incarnation {
             return;
         }
-        if self.flags() & ACTOR != 0 {
-            let actor_at = self.fields().actor_at;
-            self.write(actor_at, &stamp.actor.0.to_ne_bytes());
+        if self.flags() & INCARNATION != 0 {
+            let incarnation_at = self.fields().incarnation_at;
+            self.write(incarnation_at, &stamp.incarnation.0.to_ne_bytes());
             return;
         }
-        let (encoding, actor) = (self.encoding(), stamp.actor);
+        let (encoding, incarnation) = (self.encoding(), stamp.incarnation);
         let (tail, metadata) = (self.take_tail(), self.take_metadata());
         let new = Entry::build(
             &Parts {
                 encoding,
-                actor,
+                incarnation,
                 ..self.parts()
             },
             tail.unwrap_or(self.inline_tail()),

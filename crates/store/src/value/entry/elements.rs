@@ -246,9 +246,8 @@ impl Entry {
 
     /// Whether the value is a collection that takes more memory than this, and should be encoded in slices.
     pub fn is_collection_above(&self, bytes: usize) -> bool {
-        self.own_collection().is_some_and(|collection| {
-            collection.allocated_bytes() > bytes || self.has_cold_shelves()
-        })
+        self.own_collection()
+            .is_some_and(|collection| collection.allocated_bytes() > bytes || self.has_cold_pages())
     }
 
     /// Returns how the value is stored, which for a module value is as a string. Clients see [`Entry::value_type`].

@@ -9,7 +9,7 @@
 //! | 12.. | key length: 1 byte, or 4 when the flag `WIDE` is set |
 //! | +2 | length of the value; 0 for a growable buffer or a collection that is not packed |
 //! | +8 | expiry, Unix milliseconds, only with the flag `EXPIRES` |
-//! | +2 | actor of the last change, only with the flag `ACTOR` |
+//! | +2 | incarnation of the last change, only with the flag `INCARNATION` |
 //! | +8 | pointer to the metadata of a replicated key, only with the flag `METADATA` |
 //! | … | the key |
 //! | … | the value inline, or a pointer: to its bytes or a growable buffer (flag `BOXED`), or to a collection (encoding `OBJECT`) |
@@ -46,11 +46,11 @@ use self::buffer::Buffer;
 pub use self::elements::element_effect;
 use std::ptr::NonNull;
 
-use coterie_protocol::{Actor, Stamp, Version};
+use coterie_protocol::{Incarnation, Stamp, Version};
 
 use self::raw::{
-    ACCESS_AT, ACTOR, BARE, BOXED, Boxed, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, KEY_LENGTH_AT,
-    LONG_NAME, METADATA, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
+    ACCESS_AT, BARE, BOXED, Boxed, ENCODING_MASK, EXPIRES, FLAGS_AT, Fields, INCARNATION,
+    KEY_LENGTH_AT, LONG_NAME, METADATA, VALUED, VERSION_AT, WIDE, allocate, allocation_bytes,
 };
 pub(crate) use self::saved::SavedText;
 use coterie_base::allocator::size_class;
@@ -89,8 +89,8 @@ pub struct Parts<'a> {
     pub expire_at: Option<u64>,
     /// Version of the change that creates the entry.
     pub version: Version,
-    /// Actor of that change; 0 in a database that is not replicated.
-    pub actor: Actor,
+    /// Incarnation of that change; 0 in a database that is not replicated.
+    pub incarnation: Incarnation,
     /// 24 bits of LRU or LFU state.
     pub access: u32,
 }
@@ -127,7 +127,7 @@ impl Entry {
                 encoding,
                 expire_at,
                 version: Version::ZERO,
-                actor: Actor::default(),
+                incarnation: Incarnation::default(),
                 access: 0,
             });
         };
@@ -190,8 +190,8 @@ impl Entry {
         if parts.key.len() > usize::from(u8::MAX) {
             flags |= WIDE;
         }
-        if parts.actor != Actor::default() {
-            flags |= ACTOR;
+        if parts.incarnation != Incarnation::default() {
+            flags |= INCARNATION;
         }
         if metadata.is_some() {
             flags |= METADATA;
@@ -228,8 +228,8 @@ impl Entry {
         if let Some(at) = parts.expire_at {
             entry.write(fields.expiry_at, &at.to_ne_bytes());
         }
-        if flags & ACTOR != 0 {
-            entry.write(fields.actor_at, &parts.actor.0.to_ne_bytes());
+        if flags & INCARNATION != 0 {
+            entry.write(fields.incarnation_at, &parts.incarnation.0.to_ne_bytes());
         }
         if let Some(metadata) = metadata {
             let pointer = Box::into_raw(metadata) as usize;
@@ -321,7 +321,7 @@ impl Entry {
             encoding: self.encoding(),
             expire_at: self.expire_at(),
             version: self.version(),
-            actor: self.actor(),
+            incarnation: self.incarnation(),
             access: self.access(),
         }
     }
@@ -376,20 +376,20 @@ impl Entry {
         self.write(VERSION_AT, &version.to_bits().to_ne_bytes());
     }
 
-    /// Actor of the last change; 0 in a database that is not replicated.
-    pub fn actor(&self) -> Actor {
+    /// Incarnation of the last change; 0 in a database that is not replicated.
+    pub fn incarnation(&self) -> Incarnation {
         let flags = self.flags();
-        if flags & ACTOR == 0 {
-            return Actor::default();
+        if flags & INCARNATION == 0 {
+            return Incarnation::default();
         }
-        Actor(u16::from_ne_bytes(
-            self.read(Fields::new(flags, 0).actor_at),
+        Incarnation(u16::from_ne_bytes(
+            self.read(Fields::new(flags, 0).incarnation_at),
         ))
     }
 
     /// Stamp of the last change that took effect.
     pub fn stamp(&self) -> Stamp {
-        Stamp::new(self.version(), self.actor())
+        Stamp::new(self.version(), self.incarnation())
     }
 
     /// Replication metadata beyond the stamp; `None` for most keys.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 
 use super::{Entry, element_effect};
 use crate::effect::{Effect, Kind, StringEncoding};
@@ -73,7 +73,7 @@ impl Entry {
         let list = self.list().filter(|list| {
             [true, false]
                 .into_iter()
-                .all(|end| list.position_beyond(end, Actor::default()).is_some())
+                .all(|end| list.position_beyond(end, Incarnation::default()).is_some())
         });
         match (kind, list, self.attributes().next()) {
             (Kind::String, ..) => Effect::Put {
@@ -97,7 +97,7 @@ impl Entry {
             (Kind::Stream, _, Some((name, value))) => {
                 Effect::AttributeSet { key, name, value }.encode(out)
             }
-            (Kind::Stream, ..) if self.has_cold_shelves() => self
+            (Kind::Stream, ..) if self.has_cold_pages() => self
                 .stream()
                 .iter()
                 .for_each(|it| add(&it.top_id().to_bytes(), &[])),

@@ -21,7 +21,7 @@ pub(super) const OBJECT: u8 = 0b11;
 pub(super) const EXPIRES: u8 = 1 << 2;
 pub(super) const WIDE: u8 = 1 << 3;
 pub(super) const BOXED: u8 = 1 << 4;
-pub(super) const ACTOR: u8 = 1 << 5;
+pub(super) const INCARNATION: u8 = 1 << 5;
 pub(super) const METADATA: u8 = 1 << 6;
 /// With the encoding `OBJECT`: the collection is packed inline.
 pub(super) const PACKED: u8 = 1 << 7;
@@ -54,7 +54,7 @@ pub(super) enum Boxed {
 pub(super) struct Fields {
     pub value_length_at: usize,
     pub expiry_at: usize,
-    pub actor_at: usize,
+    pub incarnation_at: usize,
     pub metadata_at: usize,
     pub key_at: usize,
     pub key_length: usize,
@@ -64,13 +64,13 @@ impl Fields {
     pub fn new(flags: u8, key_length: usize) -> Self {
         let value_length_at = KEY_LENGTH_AT + if flags & WIDE != 0 { 4 } else { 1 };
         let expiry_at = value_length_at + 2;
-        let actor_at = expiry_at + if flags & EXPIRES != 0 { 8 } else { 0 };
-        let metadata_at = actor_at + if flags & ACTOR != 0 { 2 } else { 0 };
+        let incarnation_at = expiry_at + if flags & EXPIRES != 0 { 8 } else { 0 };
+        let metadata_at = incarnation_at + if flags & INCARNATION != 0 { 2 } else { 0 };
         let key_at = metadata_at + if flags & METADATA != 0 { 8 } else { 0 };
         Fields {
             value_length_at,
             expiry_at,
-            actor_at,
+            incarnation_at,
             metadata_at,
             key_at,
             key_length,
@@ -86,7 +86,7 @@ impl Fields {
         Fields {
             value_length_at,
             expiry_at,
-            actor_at: key_at,
+            incarnation_at: key_at,
             metadata_at: key_at,
             key_at,
             key_length,

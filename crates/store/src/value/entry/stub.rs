@@ -92,10 +92,10 @@ impl Entry {
             (Some(summary), _) => summary.value_bytes as usize,
             (_, Some(Form::Small(small))) => small.bytes(),
             (_, Some(Form::Object(collection))) if !self.has_siblings() => {
-                collection.allocated_bytes() + self.cold_shelf_bytes()
+                collection.allocated_bytes() + self.cold_page_bytes()
             }
             _ if let Some(value) = self.own_module() => {
-                value.allocated_bytes() + self.cold_shelf_bytes()
+                value.allocated_bytes() + self.cold_page_bytes()
             }
             _ => self.value().len(),
         }

@@ -11,7 +11,7 @@ enum Edit {
     Expire(Option<u64>),
     Splice(usize, Vec<u8>),
     Hash(Vec<(u8, Vec<u8>)>),
-    Actor(u16),
+    Incarnation(u16),
 }
 
 fn edit() -> impl Strategy<Value = Edit> {
@@ -23,7 +23,7 @@ fn edit() -> impl Strategy<Value = Edit> {
         ]
     };
     prop_oneof![
-        any::<u16>().prop_map(Edit::Actor),
+        any::<u16>().prop_map(Edit::Incarnation),
         (value(), any::<Option<u64>>()).prop_map(|(v, e)| Edit::Replace(v, e)),
         any::<Option<u64>>().prop_map(Edit::Expire),
         prop::collection::vec((any::<u8>(), value()), 1..5).prop_map(Edit::Hash),
@@ -43,7 +43,7 @@ proptest! {
             let value = vec![number as u8; length];
             entry.replace_element(&value, at);
             prop_assert_eq!(entry.is_bare(), key.len() < 65_536 && length < 256);
-            let (mut stamped, stamp) = (entry.duplicate(), Stamp::new(Version::from_bits(7), Actor(3)));
+            let (mut stamped, stamp) = (entry.duplicate(), Stamp::new(Version::from_bits(7), Incarnation(3)));
             prop_assert_eq!(stamped.allocated_bytes(), entry.allocated_bytes());
             stamped.set_stamp(stamp);
             for (it, stamp) in [(&entry, Stamp::ZERO), (&stamped, stamp)] {
@@ -60,9 +60,9 @@ proptest! {
     ) {
         let mut entry = Entry::new(&Parts {
             key: &key, value: b"first", encoding: StringEncoding::Embedded,
-            expire_at: None, version: Version::from_bits(7), actor: Actor::default(), access: 0xabcdef,
+            expire_at: None, version: Version::from_bits(7), incarnation: Incarnation::default(), access: 0xabcdef,
         });
-        let (mut value, mut expire_at, mut actor) = (b"first".to_vec(), None, Actor(0));
+        let (mut value, mut expire_at, mut incarnation) = (b"first".to_vec(), None, Incarnation(0));
         for edit in edits {
             match edit {
                 Edit::Replace(v, e) => {
@@ -89,9 +89,9 @@ proptest! {
                     }
                     prop_assert_eq!(copy.expire_at(), entry.expire_at());
                 }
-                Edit::Actor(number) => {
-                    actor = Actor(number);
-                    entry.set_stamp(Stamp::new(entry.version(), actor));
+                Edit::Incarnation(number) => {
+                    incarnation = Incarnation(number);
+                    entry.set_stamp(Stamp::new(entry.version(), incarnation));
                 }
                 Edit::Splice(..) if entry.kind() == Kind::Hash => {}
                 Edit::Splice(offset, bytes) => {
@@ -103,7 +103,7 @@ proptest! {
                 }
             }
             prop_assert_eq!(entry.key(), &key[..]);
-            prop_assert_eq!(entry.actor(), actor);
+            prop_assert_eq!(entry.incarnation(), incarnation);
             prop_assert_eq!(entry.value(), &value[..]);
             prop_assert_eq!(entry.expire_at(), expire_at);
             prop_assert_eq!(entry.access(), 0xabcdef);
@@ -121,7 +121,7 @@ fn a_small_key_and_value_share_a_cache_line() {
         encoding: StringEncoding::Embedded,
         expire_at: None,
         version: Version::from_bits(1),
-        actor: Actor::default(),
+        incarnation: Incarnation::default(),
         access: 0,
     });
     assert_eq!(entry.allocated_bytes(), 64);

@@ -3,16 +3,18 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use coterie_protocol::{PartitionId, Partitions};
+use coterie_protocol::{DatabaseId, PartitionId, Partitions, Version};
 use coterie_types::chunks::{ChunkBytes, Chunks};
 use coterie_types::codec::Reader;
 use coterie_types::{Command, Event, RdbField, RdbPlace, Slices};
 
 use super::*;
 use crate::cold::testing::Disk;
+use crate::effect::Effect;
+use crate::partition::maintenance::Turn;
 use crate::partition::tap::{Broken, Outlet, Payload, Told};
 use crate::value::cold::ColdError;
-use crate::{Checksum, Store};
+use crate::{AccessClock, Checksum, Store};
 
 const DATABASE: DatabaseId = DatabaseId::DEFAULT;
 const PARTITION: PartitionId = PartitionId(0);
@@ -257,22 +259,22 @@ fn cold_chunks_are_copied_moved_and_lost_one_by_one() {
     store.set_cold_source(disk.clone());
     create(&store, KEY, 1);
     let before = checksum(&store);
-    let shelves = Vec::from_iter(entry(&store).shelf_copies(0));
-    let write = |it: usize| disk.append(KEY, &shelves[it].encode());
+    let pages = Vec::from_iter(entry(&store).page_copies(0));
+    let write = |it: usize| disk.append(KEY, &pages[it].encode());
     let install = |it: usize, address| {
         store
             .lock(PARTITION)
-            .install_shelf(DATABASE, KEY, &shelves[it], address)
+            .install_page(DATABASE, KEY, &pages[it], address)
     };
     let (first, last, moved) = (write(0), write(2), write(2));
     assert!(install(2, last) && install(0, first) && !install(2, moved));
     assert_eq!(
-        Vec::from_iter(entry(&store).shelf_copies(0).map(|it| it.encode())),
+        Vec::from_iter(entry(&store).page_copies(0).map(|it| it.encode())),
         [[1; 20]]
     );
     assert!(store.lock(PARTITION).copy_value(DATABASE, KEY).is_none());
 
-    let (snapshot, source) = (entry(&store), store.shelf_source().unwrap());
+    let (snapshot, source) = (entry(&store), store.page_source().unwrap());
     assert!(store.lock(PARTITION).relocate(KEY, last, moved));
     assert!(source.live_bytes().contains_key(&last.file));
     drop(snapshot);
@@ -283,7 +285,7 @@ fn cold_chunks_are_copied_moved_and_lost_one_by_one() {
 
     assert!(store.lock(PARTITION).mark_damaged(KEY, moved));
     assert_eq!(checksum(&store), Err(ColdError::Damaged));
-    store.lock(PARTITION).set_replicated(true);
+    store.lock(PARTITION).set_eventually_consistent(true);
     assert!(entry(&store).is_damaged() && source.live_bytes().is_empty());
 }
 

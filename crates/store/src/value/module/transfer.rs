@@ -202,7 +202,7 @@ impl Entry {
     /// Whether it has a module value that should be encoded from a snapshot, after the unlock.
     pub fn is_large_module(&self) -> bool {
         self.own_module()
-            .is_some_and(|it| it.encoded_bytes_max() > LARGE_BYTES.get() || self.has_cold_shelves())
+            .is_some_and(|it| it.encoded_bytes_max() > LARGE_BYTES.get() || self.has_cold_pages())
     }
 
     /// Takes that snapshot.

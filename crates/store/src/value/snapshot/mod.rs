@@ -16,7 +16,7 @@ use once_cell::race::OnceBox;
 
 use super::cold::ColdError;
 use crate::value::collection::{Collection, Slice};
-use crate::{Entry, Shelves};
+use crate::{Entry, Pages};
 use elements::UnreadElements;
 use item::Item;
 use text::UnreadText;
@@ -50,7 +50,7 @@ pub(crate) trait Locate: Copy {
 /// The rest of a snapshot.
 pub enum Unread {
     Elements(Box<UnreadElements>),
-    Shelves(Shelves),
+    Pages(Pages),
     Text(UnreadText),
     /// The snapshot was given up.
     Lost,
@@ -69,7 +69,7 @@ impl State {
     fn saved_bytes(&self) -> usize {
         match &self.unread {
             Unread::Elements(elements) => elements.saved_bytes(),
-            Unread::Shelves(shelves) => shelves.saved_bytes(),
+            Unread::Pages(pages) => pages.saved_bytes(),
             Unread::Text(text) => text.saved_bytes(),
             Unread::Lost => 0,
         }
@@ -117,26 +117,26 @@ impl Snapshot {
     fn has_more(&self) -> Result<bool, ReadError> {
         match &self.lock().unread {
             Unread::Elements(elements) => Ok(!elements.is_empty()),
-            Unread::Shelves(shelves) => Ok(shelves.has_more()),
+            Unread::Pages(pages) => Ok(pages.has_more()),
             Unread::Text(text) => Ok(!text.is_empty()),
             Unread::Lost => Err(ReadError::Interrupted),
         }
     }
 
-    /// Takes the next shelf of a list or stream, to read it without a lock.
-    pub(crate) fn take_shelf_if(&self, is_wanted: impl Fn(&Shelves) -> bool) -> Option<Shelves> {
+    /// Takes the next page of a list or stream, to read it without a lock.
+    pub(crate) fn take_page_if(&self, is_wanted: impl Fn(&Pages) -> bool) -> Option<Pages> {
         let mut state = self.lock();
-        let shelf = match &mut state.unread {
-            Unread::Shelves(shelves) if is_wanted(shelves) => shelves.take_next()?,
+        let page = match &mut state.unread {
+            Unread::Pages(pages) if is_wanted(pages) => pages.take_next()?,
             _ => return None,
         };
         state.release();
-        Some(shelf)
+        Some(page)
     }
 
-    pub(crate) fn cold_shelves(&self, count: usize) -> Option<Shelves> {
+    pub(crate) fn cold_pages(&self, count: usize) -> Option<Pages> {
         match &self.lock().unread {
-            Unread::Shelves(shelves) => Some(shelves.first_cold(count)),
+            Unread::Pages(pages) => Some(pages.first_cold(count)),
             _ => None,
         }
     }
@@ -150,8 +150,8 @@ impl Snapshot {
         visit: &mut dyn FnMut(Item<'_>),
     ) -> Result<bool, ReadError> {
         let has_attributes = || attributes.map_or(Ok(false), Snapshot::has_more);
-        if let Some(mut shelf) = self.take_shelf_if(|_| true) {
-            shelf.read_next(&mut |block| visit(Item::Block(block)))?;
+        if let Some(mut page) = self.take_page_if(|_| true) {
+            page.read_next(&mut |block| visit(Item::Block(block)))?;
         } else if self.has_more()? {
             self.with_value(origin, key, |entry| self.read_value(entry, limits, visit))?;
         } else if let Some(snapshot) = attributes

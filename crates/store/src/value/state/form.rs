@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{Actor, Stamp};
+use coterie_protocol::{Incarnation, Stamp};
 
 use super::{Context, KeyState};
 use crate::effect::{Kind, StringEncoding};
@@ -63,9 +63,9 @@ impl KeyState {
     }
 
     /// Unpacks an entry that was written before the database was replicated.
-    pub fn adopt(mut entry: Entry, actor: Actor, seed: u64) -> Self {
+    pub fn adopt(mut entry: Entry, incarnation: Incarnation, seed: u64) -> Self {
         entry.unpack(seed);
-        let stamp = Stamp::new(entry.version(), actor);
+        let stamp = Stamp::new(entry.version(), incarnation);
         let at = entry.expire_at();
         let mut state = KeyState::of(entry, true);
         state.highest = stamp;
@@ -111,7 +111,8 @@ impl KeyState {
         let is_live = shown.is_some() || shows_collection;
         let is_marked = register.is_empty() && self.expiry.is_none() && self.kind.is_none();
         if !is_live && is_marked && self.collection.is_none() {
-            let is_horizon = self.mark.actor == NOBODY && self.mark.version <= context.horizon;
+            let is_horizon =
+                self.mark.incarnation == NOBODY && self.mark.version <= context.horizon;
             let tells = self.mark > Stamp::ZERO && !is_horizon;
             return tells.then(|| (self.mark_entry(key), false));
         }
@@ -130,11 +131,11 @@ impl KeyState {
             encoding,
             expire_at,
             version: self.highest.version,
-            actor: self.highest.actor,
+            incarnation: self.highest.incarnation,
             access: self.access,
         };
         if has_plain_text && self.collection.is_none() {
-            (parts.version, parts.actor) = (written.version, written.actor);
+            (parts.version, parts.incarnation) = (written.version, written.incarnation);
             return Some((with(Entry::with_text(&parts, text, None), stand_in), true));
         }
         let mut metadata = Box::new(Metadata {
@@ -181,7 +182,7 @@ impl KeyState {
             encoding: StringEncoding::Raw,
             expire_at: None,
             version: self.mark.version,
-            actor: self.mark.actor,
+            incarnation: self.mark.incarnation,
             access: 0,
         })
     }
@@ -202,7 +203,7 @@ impl KeyState {
             encoding,
             expire_at: self.expiry.and_then(|(_, at)| at),
             version: self.highest.version,
-            actor: Actor::default(),
+            incarnation: Incarnation::default(),
             access: self.access,
         };
         match self.collection.take() {

@@ -1,7 +1,7 @@
 //! Reads the replicated state of a key from its entry without unpacking it: for digests, and the next part of a
 //! counter.
 
-use coterie_protocol::{Actor, Stamp, Version};
+use coterie_protocol::{Incarnation, Stamp, Version};
 
 use super::{Context, KeyState};
 use crate::effect::Kind;
@@ -65,7 +65,7 @@ impl<'a> Known<'a> {
         if let Some((stamp, kind)) = self.kind.filter(|(stamp, _)| *stamp != written) {
             sums.add_to(false, plain_item(Item::Kind, kind as u64, stamp));
         }
-        let is_horizon = self.mark.actor == NOBODY;
+        let is_horizon = self.mark.incarnation == NOBODY;
         if self.mark.version > context.horizon && !is_horizon && !self.register.has_value() {
             sums.add_to(false, plain_item(Item::Mark, 0, self.mark));
         }
@@ -135,7 +135,7 @@ pub(crate) fn began_anew(entry: &Entry) -> bool {
     let collection = entry.collection();
     let history = collection.and_then(|collection| collection.history.as_ref());
     let mark = metadata.max(history.map(|history| history.mark));
-    mark.is_some_and(|mark| mark.actor == NOBODY)
+    mark.is_some_and(|mark| mark.incarnation == NOBODY)
 }
 
 /// Returns the mark that would be in force for a write of this type: earlier writes of another type raise it.
@@ -163,11 +163,11 @@ fn mark_for(entry: Option<(&Entry, bool)>, kind: Kind, context: Context) -> Stam
     mark.max(context.floor)
 }
 
-/// Returns base and total of the part that an actor must emit to add `delta` to the counter at a key, given its
+/// Returns base and total of the part that an incarnation must emit to add `delta` to the counter at a key, given its
 /// entry.
 pub(crate) fn next_part(
     entry: Option<(&Entry, bool)>,
-    actor: Actor,
+    incarnation: Incarnation,
     delta: i64,
     context: Context,
 ) -> (Stamp, i64) {
@@ -175,7 +175,7 @@ pub(crate) fn next_part(
     let state = entry.map(|(entry, is_live)| KeyState::of(entry.duplicate(), is_live));
     let mut register = state.map_or_else(Register::default, |state| state.register);
     register.raise(mark);
-    register.next_part(actor, delta, mark, context.horizon)
+    register.next_part(incarnation, delta, mark, context.horizon)
 }
 
 /// Returns the base for a sketch that is derived from the present value of a key, given its entry.
@@ -191,7 +191,7 @@ pub(crate) fn next_base(entry: Option<(&Entry, bool)>, context: Context) -> Stam
 pub(crate) fn next_field_part(
     entry: Option<(&Entry, bool)>,
     field: &[u8],
-    actor: Actor,
+    incarnation: Incarnation,
     delta: i64,
     context: Context,
 ) -> (Stamp, i64) {
@@ -203,5 +203,5 @@ pub(crate) fn next_field_part(
     let mark = mark.max(collection.map_or(Stamp::ZERO, |all| all.mark_of(field)));
     let mut register = collection.map_or_else(Register::default, |all| all.register(field));
     register.raise(mark);
-    register.next_part(actor, delta, mark, context.horizon)
+    register.next_part(incarnation, delta, mark, context.horizon)
 }

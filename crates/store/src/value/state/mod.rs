@@ -254,7 +254,7 @@ impl KeyState {
     /// Raises the mark for an addition to this base. If the base means that there was no value, everything
     /// older is deleted.
     fn begin_at(&mut self, base: Stamp) {
-        if base.actor == NOBODY {
+        if base.incarnation == NOBODY {
             self.mark = self.mark.max(behind(base.version));
         }
     }

@@ -188,7 +188,7 @@ impl History {
             self.rng.random_range(0..2u8),
             self.rng.random_range(0..60u8),
         );
-        let kind = [store::Kind::List, coterie_store::Kind::Stream][usize::from(key)];
+        let kind = [coterie_store::Kind::List, coterie_store::Kind::Stream][usize::from(key)];
         let elements = (first..first + 20)
             .map(|it| (it, 300 + usize::from(first)))
             .collect();

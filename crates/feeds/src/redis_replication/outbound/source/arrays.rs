@@ -52,8 +52,8 @@ impl HeldArrays {
     /// Takes a key that the file lacks. A stream is sent at once.
     pub fn add(&mut self, store: &Store, key: Vec<u8>) {
         let (mut guard, mut bytes) = (store.lock(store.partition_of(&key)), 0);
-        for half in guard.halves() {
-            guard.show(half);
+        for mode in guard.consistency_modes() {
+            guard.show(mode);
             let entries = guard.databases().filter_map(|it| guard.entry(it, &key));
             for entry in entries.filter(|it| it.module_tag().is_some()) {
                 bytes += key.len() + entry.value_bytes();

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_base::lock::{Mutex, place};
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
+use coterie_consensus::Term;
 use coterie_executor::cluster::ClusterView;
 use coterie_executor::distributed::await_prepared;
 pub use coterie_executor::feeds::outbound::CopyPlan;
 use coterie_executor::node::{Node, usable_memory};
-use coterie_order::Term;
 use coterie_protocol::PartitionId;
 use coterie_rdb::export::{Style, Tally};
 use coterie_rdb::requirement::Requirement;
@@ -132,7 +132,7 @@ pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, Sour
         Ask::Changes => return Ok(source()?.next_changes()),
         Ask::Keys(copy) | Ask::Piece(copy) => {
             let (walk, may_split) = (source()?.walk(copy)?, matches!(ask, Ask::Piece(_)));
-            return try_aside(move || walk.next_piece(&node, may_split)).await?;
+            return try_offload(move || walk.next_piece(&node, may_split)).await?;
         }
         Ask::EndCopy(copy) => drop(source()?.walks.lock().remove(&copy)),
         Ask::Close => drop(sources(&node).lock().remove(&feed)),
@@ -197,7 +197,7 @@ async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
     });
     sources(&node).lock().insert(feed, source.clone());
     tokio::spawn(watch(Arc::downgrade(&node), feed));
-    try_aside(move || {
+    try_offload(move || {
         let mut guards = source.lock_all(&node);
         (guards.iter_mut()).for_each(|guard| guard.attach(&source.outlet));
     })
@@ -263,7 +263,7 @@ impl Source {
         let cut = match vouched {
             Some((copy, unheard)) => {
                 let (source, shared) = (self.clone(), node.clone());
-                let cut = try_aside(move || source.begin_copy(&shared, copy, unheard)).await??;
+                let cut = try_offload(move || source.begin_copy(&shared, copy, unheard)).await??;
                 if let Ok(walk) = self.walk(copy.number) {
                     tokio::spawn(read_ahead::run(Arc::downgrade(node), Arc::downgrade(&walk)));
                 }
@@ -306,7 +306,7 @@ impl Source {
             let (bytes_max, machine_bytes) = (whole_bytes_max(&node), usable_memory() as usize);
             outlet.load(cut, node.engine.store(), bytes_max, machine_bytes)
         };
-        Ok(try_aside(load).await??)
+        Ok(try_offload(load).await??)
     }
 
     /// Cuts the changes and begins a copy at one moment. Blocks.
@@ -333,7 +333,7 @@ impl Source {
         let mut cut = self.outlet.cut()?;
         for guard in &mut guards {
             guard.begin_snapshot(&snapshot);
-            (cut.reached).extend(guard.copy().map(|it| (guard.id(), it.position())));
+            (cut.reached).extend(guard.replica().map(|it| (guard.id(), it.position())));
         }
         drop(guards);
         let partitions = self.led.iter().map(|(id, _)| *id).collect();

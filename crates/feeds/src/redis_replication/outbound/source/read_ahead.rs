@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::sync::Weak;
 use std::time::Duration;
 
-use coterie_base::offload::try_aside;
+use coterie_base::offload::try_offload;
 use coterie_engine::Engine;
 use coterie_engine::spool::Spool;
 use coterie_executor::node::Node;
@@ -73,7 +73,7 @@ pub(super) async fn run(node: Weak<Node>, walk: Weak<Walk>) {
         if !snapshots_exceed_share(node.engine.working_memory()) {
             drop((node, walk));
             tokio::time::sleep(CHECK_EVERY).await;
-        } else if !matches!(try_aside(move || walk.read_ahead(&node)).await, Ok(true)) {
+        } else if !matches!(try_offload(move || walk.read_ahead(&node)).await, Ok(true)) {
             return;
         }
     }

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::ops::Range;
 
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 use smallvec::SmallVec;
 
 use super::Form;
@@ -25,23 +25,23 @@ const STEP_MIN: i64 = 16;
 /// Number of elements to move at first on each side of an insertion that has no room.
 const NEIGHBOURS: usize = 2;
 
-/// Sort key of an element in a list: a number, then the actor that chose it, so that no two nodes create the
+/// Sort key of an element in a list: a number, then the incarnation that chose it, so that no two nodes create the
 /// same one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Position([u8; 10]);
 
 impl Position {
-    fn new(order: i64, actor: Actor) -> Self {
+    fn new(order: i64, incarnation: Incarnation) -> Self {
         let mut bytes = [0; 10];
         // With the sign bit flipped, negative numbers also come first in the order of the bytes.
         bytes[..8].copy_from_slice(&(order ^ i64::MIN).to_be_bytes());
-        bytes[8..].copy_from_slice(&actor.0.to_be_bytes());
+        bytes[8..].copy_from_slice(&incarnation.0.to_be_bytes());
         Position(bytes)
     }
 
     /// Returns the positions of a new list with this many elements.
-    pub fn of_new_list(count: usize, actor: Actor) -> impl Iterator<Item = Self> {
-        (0..count as i64).map(move |index| Position::new(index * STEP, actor))
+    pub fn of_new_list(count: usize, incarnation: Incarnation) -> impl Iterator<Item = Self> {
+        (0..count as i64).map(move |index| Position::new(index * STEP, incarnation))
     }
 
     fn of_name(name: u128) -> Self {
@@ -146,13 +146,13 @@ impl<'a> ListView<'a> {
     /// Returns the position that [`insert_changes`] gives to one new element at an end, if the list is in blocks and has room
     /// there.
     #[inline]
-    pub fn position_beyond(self, is_front: bool, actor: Actor) -> Option<Position> {
+    pub fn position_beyond(self, is_front: bool, incarnation: Incarnation) -> Option<Position> {
         let end = Position::of_name(match self.0 {
             Form::Small(small) => small.block()?.end(is_front),
             Form::Object(list) => list.blocks()?.end(is_front)?,
         });
         let step = if is_front { -STEP } else { STEP };
-        Some(Position::new(end.order().checked_add(step)?, actor))
+        Some(Position::new(end.order().checked_add(step)?, incarnation))
     }
 
     fn order_at(self, index: usize) -> Option<i64> {
@@ -238,15 +238,15 @@ pub fn insert_changes<'v>(
     list: Option<ListView<'_>>,
     index: usize,
     values: &[&'v [u8]],
-    actor: Actor,
+    incarnation: Incarnation,
 ) -> SmallVec<ListChange<'v>, 1> {
     let order = |index: Option<usize>| list?.order_at(index?);
     let (low, high) = (order(index.checked_sub(1)), order(Some(index)));
     let Some(orders) = orders(low, high, values.len()) else {
-        return renumbered(list, index, values, actor);
+        return renumbered(list, index, values, incarnation);
     };
     let mut changes: SmallVec<_, _> = (values.iter().zip(orders))
-        .map(|(value, order)| set(order, actor, Cow::Borrowed(*value)))
+        .map(|(value, order)| set(order, incarnation, Cow::Borrowed(*value)))
         .collect();
     if low.is_none() && high.is_some() {
         // Each is then a push. As insertions behind the first, they would split blocks and leave them half full.
@@ -255,8 +255,8 @@ pub fn insert_changes<'v>(
     changes
 }
 
-fn set(order: i64, actor: Actor, value: Cow<'_, [u8]>) -> ListChange<'_> {
-    ListChange::Set(Position::new(order, actor), value)
+fn set(order: i64, incarnation: Incarnation, value: Cow<'_, [u8]>) -> ListChange<'_> {
+    ListChange::Set(Position::new(order, incarnation), value)
 }
 
 /// Chooses numbers for `count` elements between two neighbours; `None` if there is not enough room.
@@ -292,7 +292,7 @@ fn renumbered<'v>(
     list: Option<ListView<'_>>,
     index: usize,
     values: &[&'v [u8]],
-    actor: Actor,
+    incarnation: Incarnation,
 ) -> SmallVec<ListChange<'v>, 1> {
     let Some(list) = list else {
         return SmallVec::new();
@@ -300,8 +300,8 @@ fn renumbered<'v>(
     let Ok(window) = window_around(list, index, values.len(), |_| Ok::<(), Infallible>(()));
     let (low, high) = list.orders_around(&window);
     match orders(low, high, window.len() + values.len()).filter(|_| window.len() < list.len()) {
-        Some(orders) => moved(list, window, index, values, orders, actor),
-        None => renumbered_all(list, index, values, actor),
+        Some(orders) => moved(list, window, index, values, orders, incarnation),
+        None => renumbered_all(list, index, values, incarnation),
     }
 }
 
@@ -347,14 +347,14 @@ fn moved<'v>(
     index: usize,
     values: &[&'v [u8]],
     orders: impl Iterator<Item = i64>,
-    actor: Actor,
+    incarnation: Incarnation,
 ) -> SmallVec<ListChange<'v>, 1> {
     let owned = |value: Text<'_>| Cow::Owned(value.to_vec());
     let before = list.values_at(window.start..index).map(owned);
     let after = list.values_at(index..window.end).map(owned);
     let new = values.iter().map(|value| Cow::Borrowed(*value));
     let mut changes: SmallVec<ListChange<'v>, 1> = (before.chain(new).chain(after).zip(orders))
-        .map(|(value, order)| set(order, actor, value))
+        .map(|(value, order)| set(order, incarnation, value))
         .collect();
     let taken: HashSet<[u8; 10]> = (changes.iter())
         .filter_map(|change| match change {
@@ -374,7 +374,7 @@ fn renumbered_all<'v>(
     list: ListView<'_>,
     index: usize,
     values: &[&'v [u8]],
-    actor: Actor,
+    incarnation: Incarnation,
 ) -> SmallVec<ListChange<'v>, 1> {
     let length = list.len();
     let count = length + values.len();
@@ -385,7 +385,14 @@ fn renumbered_all<'v>(
         .or_else(|| orders(None, None, count))
         .map_or_else(Vec::new, Iterator::collect);
     debug_assert_eq!(orders.len(), count);
-    moved(list, 0..length, index, values, orders.into_iter(), actor)
+    moved(
+        list,
+        0..length,
+        index,
+        values,
+        orders.into_iter(),
+        incarnation,
+    )
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ proptest! {
             }
             let version = Version::from_bits(number as u64 + 1);
             let access = AccessClock::new(0, None);
-            let before = partition.set_aside(DATABASE, &effect, version);
+            let before = partition.save_undo_image(DATABASE, &effect, version);
             let seen = partition.find(DATABASE, KEY, 0).map(Contents::of);
             if value.is_some() && number % 2 == 1 {
                 partition.set_elements(DATABASE, std::slice::from_ref(&effect), version, &access);

@@ -150,7 +150,7 @@ mod tests {
             encoding: StringEncoding::Raw,
             expire_at: None,
             version: Default::default(),
-            actor: Default::default(),
+            incarnation: Default::default(),
             access: 0,
         };
         for kind in [Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List] {

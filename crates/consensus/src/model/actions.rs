@@ -1,6 +1,6 @@
 //! The actions that are possible in a state of the model, and the states that they lead to.
 
-use super::{Action, Entry, Message, Partition, Record, World, actor, bit};
+use super::{Action, Entry, Message, Partition, Record, World, bit, incarnation};
 use crate::Position;
 
 impl Partition {
@@ -8,7 +8,7 @@ impl Partition {
     pub(super) fn is_enabled(&self, world: &World, action: &Action) -> bool {
         let nodes = &world.nodes;
         match *action {
-            Action::Deliver(node, Message::Promise { term, from, .. }) => nodes[node]
+            Action::Deliver(node, Message::Vote { term, from, .. }) => nodes[node]
                 .candidate
                 .as_ref()
                 .is_some_and(|(own, promises)| {
@@ -18,12 +18,12 @@ impl Partition {
             Action::Follow(node, from) => nodes[node].followed[from] < nodes[from].log.len(),
             Action::Fill(leader, node) => {
                 nodes[node].followed[leader] == nodes[leader].log.len()
-                    && !nodes[node].copy.is_in_step()
-                    && nodes[node].copy.promised() <= nodes[leader].copy.promised()
+                    && !nodes[node].copy.is_in_sync()
+                    && nodes[node].copy.voted_term() <= nodes[leader].copy.voted_term()
             }
             // A node knows whom it follows, and tells the leader that it does.
             Action::Lend(node, leader) => {
-                nodes[node].copy.promised() == nodes[leader].copy.promised()
+                nodes[node].copy.voted_term() == nodes[leader].copy.voted_term()
             }
             _ => true,
         }
@@ -37,25 +37,25 @@ impl Partition {
         match *action {
             Action::Campaign(node) => {
                 world.takeovers += 1;
-                let term = world.nodes[node].copy.promised().next(actor(node));
-                let vote = self.promise(&mut world, node, term)?;
+                let term = world.nodes[node].copy.voted_term().next(incarnation(node));
+                let vote = self.vote_for(&mut world, node, term)?;
                 world.nodes[node].candidate = Some((term, vec![vote]));
                 world.network.insert(Message::Prepare { term, from: node });
             }
             Action::Deliver(node, Message::Prepare { term, from: _ }) => {
-                let vote = self.promise(&mut world, node, term)?;
+                let vote = self.vote_for(&mut world, node, term)?;
                 let place = world.votes.iter().position(|it| *it == vote);
                 let place = place.unwrap_or_else(|| {
                     world.votes.push(vote);
                     world.votes.len() - 1
                 });
-                world.network.insert(Message::Promise {
+                world.network.insert(Message::Vote {
                     term,
                     from: node,
                     place,
                 });
             }
-            Action::Deliver(node, Message::Promise { place, .. }) => {
+            Action::Deliver(node, Message::Vote { place, .. }) => {
                 let vote = world.votes[place];
                 let (_, promises) = world.nodes[node].candidate.as_mut()?;
                 promises.push(vote);
@@ -65,7 +65,7 @@ impl Partition {
                 world.writes += 1;
                 let change = world.writes;
                 let node = &mut world.nodes[node];
-                let term = node.copy.promised();
+                let term = node.copy.voted_term();
                 node.log.push((term, Record::Change(change)));
                 let at = Position::new(term, node.end());
                 node.copy.wrote(at.end);
@@ -74,7 +74,7 @@ impl Partition {
             }
             Action::Read(node) => {
                 let node = &world.nodes[node];
-                let term = node.copy.promised();
+                let term = node.copy.voted_term();
                 let before = node.history.iter().filter(|entry| entry.at.term < term);
                 world.told.extend(before.filter_map(|entry| entry.change));
             }
@@ -100,7 +100,7 @@ impl Partition {
             }
             Action::IdlePowerLoss(node) => {
                 world.losses += 1;
-                world.nodes[node].copy.set_short();
+                world.nodes[node].copy.note_possible_log_loss();
                 world.nodes[node].restart();
             }
         }
@@ -113,7 +113,7 @@ impl Partition {
         for message in &world.network {
             let to = match message {
                 Message::Prepare { from, .. } => (0..self.nodes).filter(|to| to != from).collect(),
-                Message::Promise { term, .. } => vec![usize::from(term.leader().0) - 1],
+                Message::Vote { term, .. } => vec![usize::from(term.leader().0) - 1],
             };
             actions.extend(
                 to.into_iter()

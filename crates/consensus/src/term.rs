@@ -2,18 +2,17 @@
 
 use std::fmt;
 
-use coterie_protocol::Actor;
+use coterie_disk::wal::{ALIGNMENT, LogOffset};
+use coterie_protocol::Incarnation;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use coterie_disk::wal::{ALIGNMENT, LogOffset};
-
-/// Number of bits of the leader's actor.
-const ACTOR_BITS: u32 = 16;
+/// Number of bits of the leader's incarnation.
+const INCARNATION_BITS: u32 = 16;
 /// Set in all terms from a cluster's first group on. Among these, the terms with an odd counter are grouped.
 const SINCE_GROUPS: u64 = 1 << 62;
-const GROUPED: u64 = SINCE_GROUPS | 1 << ACTOR_BITS;
+const GROUPED: u64 = SINCE_GROUPS | 1 << INCARNATION_BITS;
 
-/// The time in which one node leads a partition: a counter, and the leader's actor in the low bits, so that no two nodes
+/// The time in which one node leads a partition: a counter, and the leader's incarnation in the low bits, so that no two nodes
 /// lead in the same term. Later terms are larger.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(u64);
@@ -22,10 +21,10 @@ impl Term {
     /// Before the first leader.
     pub const ZERO: Term = Term(0);
 
-    /// Returns the first term after this one that an actor can lead.
+    /// Returns the first term after this one that an incarnation can lead.
     #[must_use]
-    pub const fn next(self, leader: Actor) -> Term {
-        let next = Term((((self.0 >> ACTOR_BITS) + 1) << ACTOR_BITS) | leader.0 as u64);
+    pub const fn next(self, leader: Incarnation) -> Term {
+        let next = Term((((self.0 >> INCARNATION_BITS) + 1) << INCARNATION_BITS) | leader.0 as u64);
         if next.is_grouped() {
             next.next(leader)
         } else {
@@ -33,10 +32,10 @@ impl Term {
         }
     }
 
-    /// Returns the first grouped term after this one that an actor can lead.
+    /// Returns the first grouped term after this one that an incarnation can lead.
     #[must_use]
-    pub const fn next_grouped(self, leader: Actor) -> Term {
-        Term((((self.0 >> ACTOR_BITS) + 1) << ACTOR_BITS) | GROUPED | leader.0 as u64)
+    pub const fn next_grouped(self, leader: Incarnation) -> Term {
+        Term((((self.0 >> INCARNATION_BITS) + 1) << INCARNATION_BITS) | GROUPED | leader.0 as u64)
     }
 
     /// Returns whether the leader leads all partitions in this term, so that one record may change several.
@@ -45,14 +44,14 @@ impl Term {
         self.0 & GROUPED == GROUPED
     }
 
-    /// Returns the actor that leads in this term; `Actor(0)` before the first one.
-    pub const fn leader(self) -> Actor {
-        Actor(self.0 as u16)
+    /// Returns the incarnation that leads in this term; `Incarnation(0)` before the first one.
+    pub const fn leader(self) -> Incarnation {
+        Incarnation(self.0 as u16)
     }
 
     /// Returns the counter, which every election raises.
     pub const fn counter(self) -> u64 {
-        (self.0 & !SINCE_GROUPS) >> ACTOR_BITS
+        (self.0 & !SINCE_GROUPS) >> INCARNATION_BITS
     }
 
     /// Returns the term as a number, for storing and sending.
@@ -112,7 +111,7 @@ impl Position {
     }
 
     /// Returns the position in the history: the same, unless it is that of a copy that was
-    /// [rolled back](super::PartitionCopy::set_rolled_back).
+    /// [rolled back](super::ReplicaState::set_rolled_back).
     pub fn intact(self) -> Position {
         let end = self.end.to_u64().saturating_add(ROLLED_BACK_BY);
         match self.term > Term::ZERO && end.is_multiple_of(ALIGNMENT as u64) {
@@ -150,11 +149,14 @@ mod tests {
 
     #[test]
     fn no_two_nodes_lead_in_the_same_term() {
-        let first = Term::ZERO.next(Actor(9));
-        let second = first.next(Actor(2));
+        let first = Term::ZERO.next(Incarnation(9));
+        let second = first.next(Incarnation(2));
         assert!(first > Term::ZERO && second > first);
-        assert_eq!((first.leader(), second.leader()), (Actor(9), Actor(2)));
-        assert_ne!(first.next(Actor(3)), second);
+        assert_eq!(
+            (first.leader(), second.leader()),
+            (Incarnation(9), Incarnation(2))
+        );
+        assert_ne!(first.next(Incarnation(3)), second);
         assert_eq!(second.to_string(), "2.2");
     }
 
@@ -163,11 +165,14 @@ mod tests {
         let mut term = Term::ZERO;
         for is_grouped in [false, true, true, false, false, true] {
             let next = match is_grouped {
-                true => term.next_grouped(Actor(1)),
-                false => term.next(Actor(1)),
+                true => term.next_grouped(Incarnation(1)),
+                false => term.next(Incarnation(1)),
             };
             assert!(next > term && next.counter() <= term.counter() + 2);
-            assert_eq!((next.is_grouped(), next.leader()), (is_grouped, Actor(1)));
+            assert_eq!(
+                (next.is_grouped(), next.leader()),
+                (is_grouped, Incarnation(1))
+            );
             term = next;
         }
     }

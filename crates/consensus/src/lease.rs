@@ -9,10 +9,10 @@
 
 use std::collections::BTreeMap;
 
-use coterie_protocol::{Actor, PartitionId};
+use coterie_protocol::{Incarnation, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use super::{NodeSet, PartitionCopy, Sets, Term};
+use super::{NodeSet, ReplicaState, Sets, Term};
 
 /// How long a leader counts on a lease, from when it asked for it.
 pub const LEASE_NS: u64 = 40_000_000;
@@ -21,7 +21,7 @@ pub const EXTENSION_MAX_NS: u64 = 1_000_000_000;
 
 /// Returns how long a node keeps to a lease, from when it was asked.
 fn lent_ns(extension: u64) -> u64 {
-    coterie_base::test_hooks::plant!(IgnoresLeaseExtension, return LEASE_NS / 4 * 5);
+    coterie_base::test_hooks::inject_bug!(IgnoresLeaseExtension, return LEASE_NS / 4 * 5);
     (LEASE_NS + extension) / 4 * 5
 }
 
@@ -77,7 +77,7 @@ impl Grant {
 /// The leases that a node has given.
 pub struct Lender {
     /// For each leader, until when this node is bound, and the latest request.
-    lent: BTreeMap<Actor, (u64, Grant)>,
+    lent: BTreeMap<Incarnation, (u64, Grant)>,
     /// Until when the leases of an earlier process may last.
     inherited_until: u64,
     /// The longest extension that it gives. The next process must know of one at least as long.
@@ -96,7 +96,7 @@ impl Lender {
 
     /// Gives a lease in the place of the one before, and returns its extension. `None` if a later request has overtaken this
     /// one, and its lease still lasts.
-    pub fn lend(&mut self, to: Actor, wanted: &Grant, now: u64) -> Option<u64> {
+    pub fn lend(&mut self, to: Incarnation, wanted: &Grant, now: u64) -> Option<u64> {
         let (until, latest) = self.lent.entry(to).or_default();
         if latest.asked > wanted.asked && now <= *until {
             return None;
@@ -116,18 +116,18 @@ impl Lender {
 
     /// Returns whether no lease stands against a promise of this node, `own`, to a candidate (R9). `released` is the term
     /// that its leader has given up, or zero.
-    pub fn may_promise(
+    pub fn may_vote(
         &self,
-        (partition, copy): (PartitionId, &PartitionCopy),
-        (own, candidate): (Actor, Actor),
+        (partition, copy): (PartitionId, &ReplicaState),
+        (own, candidate): (Incarnation, Incarnation),
         released: Term,
         now: u64,
     ) -> bool {
-        let leader = copy.promised().leader();
-        if leader == own || leader == candidate || released >= copy.promised() {
+        let leader = copy.voted_term().leader();
+        if leader == own || leader == candidate || released >= copy.voted_term() {
             return !copy.leads();
         }
-        coterie_base::test_hooks::plant!(PromisesDuringLease, return true);
+        coterie_base::test_hooks::inject_bug!(VotesDuringLease, return true);
         let is_over =
             |(until, grant): &(u64, Grant)| !grant.partitions.contains(partition) || now > *until;
         now > self.inherited_until && self.lent.get(&leader).is_none_or(is_over)
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     const PARTITION: PartitionId = PartitionId(9);
-    const LEADER: Actor = Actor(1);
+    const LEADER: Incarnation = Incarnation(1);
     const SECOND: u64 = 1_000_000_000;
 
     fn grant(asked: u64, partitions: &[PartitionId]) -> Grant {
@@ -172,9 +172,14 @@ mod tests {
     }
 
     fn promises(lender: &Lender, released: Term, now: u64) -> bool {
-        let mut copy = PartitionCopy::default();
-        copy.promise(Term::ZERO.next(LEADER)).unwrap();
-        lender.may_promise((PARTITION, &copy), (Actor(2), Actor(3)), released, now)
+        let mut copy = ReplicaState::default();
+        copy.vote_for(Term::ZERO.next(LEADER)).unwrap();
+        lender.may_vote(
+            (PARTITION, &copy),
+            (Incarnation(2), Incarnation(3)),
+            released,
+            now,
+        )
     }
 
     #[test]

@@ -7,10 +7,11 @@ mod checks;
 
 use std::rc::Rc;
 
-use super::{actor, bit};
-use crate::group::{self, Ballot, PriorVotes};
-use crate::{Choice, Joined, PartitionCopy, Position, Sets, Standing, Start, Term, choose};
 use coterie_disk::wal::LogOffset;
+
+use super::{bit, incarnation};
+use crate::group::{self, Ballot, PriorVotes};
+use crate::{Choice, Joined, Position, ReplicaState, Sets, Standing, Start, Term, choose};
 
 const NODES: usize = 3;
 
@@ -79,7 +80,7 @@ enum Record {
 
 #[derive(Clone, Hash, Debug, Default)]
 struct Node {
-    copies: [PartitionCopy; 2],
+    copies: [ReplicaState; 2],
     /// Nothing during a resynchronization: that is the worst case, whether it is partial or full.
     data: [Transactions; 2],
     /// A record ends at its index plus one.
@@ -102,7 +103,7 @@ struct Memory {
 
 impl Node {
     fn standings(&self) -> [Standing; 2] {
-        self.copies.each_ref().map(PartitionCopy::standing)
+        self.copies.each_ref().map(ReplicaState::standing)
     }
 
     fn append(&mut self, partitions: Partitions, record: Record) -> LogOffset {
@@ -112,15 +113,15 @@ impl Node {
 
     /// Returns whether it leads a partition in a term whose start is committed.
     fn is_ready(&self, id: usize) -> bool {
-        self.copies[id].leads() && self.memory.committed[id].term == self.copies[id].promised()
+        self.copies[id].leads() && self.memory.committed[id].term == self.copies[id].voted_term()
     }
 
     fn leads_group(&self) -> bool {
-        self.is_ready(0) && self.is_ready(1) && self.copies[0].promised().is_grouped()
+        self.is_ready(0) && self.is_ready(1) && self.copies[0].voted_term().is_grouped()
     }
 
     fn step_down(&mut self) {
-        self.copies.iter_mut().for_each(PartitionCopy::step_down);
+        self.copies.iter_mut().for_each(ReplicaState::step_down);
     }
 
     fn restart(&mut self) {
@@ -129,23 +130,23 @@ impl Node {
     }
 
     fn give_way(&mut self, id: usize, next: Term) {
-        let term = self.copies[id].promised();
+        let term = self.copies[id].voted_term();
         if self.copies[id].leads() && term.is_grouped() && term < next {
             self.step_down();
         }
     }
 
-    fn promise(&mut self, id: usize, next: Term, bug: Option<Bug>) {
+    fn vote_for(&mut self, id: usize, next: Term, bug: Option<Bug>) {
         self.give_way(id, next);
-        let term = self.copies[id].promised();
+        let term = self.copies[id].voted_term();
         if term < next
             && group::follows(&self.copies[id], term)
             && bug != Some(Bug::FollowsAfterVote)
         {
             let following = self.copies.iter_mut().filter(|it| group::follows(it, term));
-            following.for_each(PartitionCopy::miss);
+            following.for_each(ReplicaState::miss);
         }
-        let _ = self.copies[id].promise(next);
+        let _ = self.copies[id].vote_for(next);
     }
 
     fn vote(&self, id: usize, bug: Option<Bug>) -> Standing {
@@ -155,11 +156,13 @@ impl Node {
                 position: all[0].position.max(all[1].position),
                 ..all[id]
             },
-            Some(Bug::DefendsNothing) if group::standing(&all).filling.is_some() => Standing {
-                position: Position::ZERO,
-                filling: Some(Term::ZERO),
-                ..all[id]
-            },
+            Some(Bug::DefendsNothing) if group::standing(&all).snapshot_transfer.is_some() => {
+                Standing {
+                    position: Position::ZERO,
+                    snapshot_transfer: Some(Term::ZERO),
+                    ..all[id]
+                }
+            }
             _ => self.prior.clone().vote(id, &all).unwrap_or(all[id]),
         }
     }
@@ -173,7 +176,7 @@ impl Node {
             return;
         };
         self.memory.begun[id] = position.term;
-        if is_carried && matches!(joined, Joined::InStep(_)) {
+        if is_carried && matches!(joined, Joined::InSync(_)) {
             self.data[id] = data;
         }
     }
@@ -249,16 +252,16 @@ impl World {
     fn begin(&mut self, node: usize, absent: Option<usize>, partitions: Partitions) {
         let voters = (0..NODES).filter(|it| Some(*it) != absent);
         let votes = voters.flat_map(|it| partitions.iter().map(move |id| (it, *id)));
-        let promised = votes
+        let voted_term = votes
             .clone()
-            .map(|(it, id)| self.nodes[it].copies[id].promised());
+            .map(|(it, id)| self.nodes[it].copies[id].voted_term());
         let next = if partitions == BOTH {
             Term::next_grouped
         } else {
             Term::next
         };
-        let term = next(promised.max().unwrap_or_default(), actor(node));
-        votes.for_each(|(it, id)| self.nodes[it].promise(id, term, self.bug));
+        let term = next(voted_term.max().unwrap_or_default(), incarnation(node));
+        votes.for_each(|(it, id)| self.nodes[it].vote_for(id, term, self.bug));
         let node = &mut self.nodes[node];
         let before = [0, 1].map(|id| (node.copies[id].position(), node.data[id]));
         let end = node.append(partitions, Record::Start(term, before));
@@ -279,7 +282,7 @@ impl World {
             node.copies[id].wrote(end);
             node.data[id] |= transaction;
             self.written[id] |= transaction;
-            if self.latest[id].0 == node.copies[id].promised() {
+            if self.latest[id].0 == node.copies[id].voted_term() {
                 self.latest[id].1 = node.data[id];
             }
         }
@@ -300,7 +303,7 @@ impl World {
             Record::Start(term, before) => {
                 partitions
                     .iter()
-                    .for_each(|id| node.promise(*id, term, self.bug));
+                    .for_each(|id| node.vote_for(*id, term, self.bug));
                 if term.is_grouped() {
                     node.prior.note(term, &node.standings());
                 }
@@ -315,7 +318,7 @@ impl World {
             }
             Record::Change(transaction) => {
                 for &id in partitions {
-                    if node.copies[id].take(actor(from), end) {
+                    if node.copies[id].take(incarnation(from), end) {
                         node.data[id] |= transaction;
                     }
                 }
@@ -329,7 +332,7 @@ impl World {
             self.nodes[leader].data[id],
         );
         let (node, term) = (&mut self.nodes[node], position.term);
-        if node.memory.is_resyncing[id] && node.copies[id].is_filled_in(term) {
+        if node.memory.is_resyncing[id] && node.copies[id].is_receiving_snapshot_in(term) {
             if !matches!(self.bug, Some(Bug::HidesGap | Bug::HidesVoteAtResync)) {
                 node.mark_behind(term);
             }
@@ -337,11 +340,11 @@ impl World {
             return node.copies[id].filled(position).then_some(());
         }
         // The leader hears that a vote has stopped this partition only together with that vote, and steps down.
-        if group::is_behind(&node.copies[id], term) && node.copies[1 - id].promised() > term {
+        if group::is_behind(&node.copies[id], term) && node.copies[1 - id].voted_term() > term {
             return None;
         }
         node.give_way(id, term);
-        if term.is_grouped() && node.copies.iter().all(|it| it.promised() >= term) {
+        if term.is_grouped() && node.copies.iter().all(|it| it.voted_term() >= term) {
             node.prior.note(term, &node.standings());
         }
         if self.bug != Some(Bug::HidesGap) {
@@ -354,7 +357,7 @@ impl World {
     fn acknowledge(&mut self, node: usize, leader: usize) {
         let is_in_sync = [0, 1].map(|id| {
             let (copy, led) = (&self.nodes[node].copies[id], &self.nodes[leader].copies[id]);
-            led.leads() && copy.is_in_step() && copy.promised() == led.promised()
+            led.leads() && copy.is_in_sync() && copy.voted_term() == led.voted_term()
         });
         for id in (0..2).filter(|id| is_in_sync[*id]) {
             let position = self.nodes[node].copies[id].position();
@@ -374,8 +377,8 @@ impl World {
         let Node { copies, memory, .. } = &mut self.nodes[node];
         let following = copies
             .iter_mut()
-            .filter(|it| it.promised().leader() == actor(from));
-        following.for_each(PartitionCopy::miss);
+            .filter(|it| it.voted_term().leader() == incarnation(from));
+        following.for_each(ReplicaState::miss);
         memory.is_resyncing = [false; 2];
     }
 
@@ -413,7 +416,7 @@ impl World {
             Action::Dissolve(node) => {
                 let node = &mut world.nodes[node];
                 node.step_down();
-                node.memory.dissolved = node.copies[0].promised();
+                node.memory.dissolved = node.copies[0].voted_term();
             }
             Action::Follow(node, from) => {
                 world.take(node, from, self.next_record(node, from)?);
@@ -425,8 +428,10 @@ impl World {
                 world.acknowledge(node, leader);
             }
             Action::Vote(node, id) => {
-                let term = self.nodes[node].copies[id].promised().next(actor(node));
-                world.nodes[node].promise(id, term, self.bug);
+                let term = self.nodes[node].copies[id]
+                    .voted_term()
+                    .next(incarnation(node));
+                world.nodes[node].vote_for(id, term, self.bug);
             }
             Action::Gap(node, from) => world.skip_log(node, from),
             Action::Restart(node) => world.nodes[node].restart(),

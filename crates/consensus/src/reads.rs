@@ -2,7 +2,7 @@
 
 use coterie_disk::wal::LogOffset;
 
-use super::{NodeSet, PartitionCopy, Sets, Term};
+use super::{NodeSet, ReplicaState, Sets, Term};
 
 /// Which changes of a term are committed, of those that a follower has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -40,15 +40,15 @@ impl Permit {
 
     /// Returns whether a copy has all that the leader had (F4).
     #[inline]
-    pub fn is_current(&self, copy: &PartitionCopy) -> bool {
-        copy.is_in_step() && copy.promised() == self.term
+    pub fn is_current(&self, copy: &ReplicaState) -> bool {
+        copy.is_in_sync() && copy.voted_term() == self.term
     }
 
     /// Returns whether nothing in a follower's copy can be undone (F2). The replica of a group counts toward a majority only
     /// while it is complete (G4).
     #[inline]
-    pub fn is_committed(&self, copy: &PartitionCopy, is_group_complete: bool) -> bool {
-        coterie_base::test_hooks::plant!(ShowsUncommitted, return true);
+    pub fn is_committed(&self, copy: &ReplicaState, is_group_complete: bool) -> bool {
+        coterie_base::test_hooks::inject_bug!(ShowsUncommitted, return true);
         let position = copy.position();
         position.term == self.term
             && match self.committed {

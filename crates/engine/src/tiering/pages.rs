@@ -1,4 +1,4 @@
-//! Chooses the shelves of long lists, streams and module values that go to disk, and limits those that reads bring back.
+//! Chooses the pages of long lists, streams and module values that go to disk, and limits those that reads bring back.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use coterie_disk::tier::Address;
 use coterie_protocol::DatabaseId;
 use coterie_store::cold::ValueCopy;
 use coterie_store::value::cold::Wait;
-use coterie_store::{ColdShelf, Entry, Partition, ShelfCopy, Store};
+use coterie_store::{ColdPage, Entry, PageCopy, Partition, Store};
 
 use super::Tiering;
 use super::sweep::{Found, Lock};
 
-/// With `disk-tier-spill always`, lists and streams of this length go by shelf, so that trials meet both ways.
+/// With `disk-tier-spill always`, lists and streams of this length go by page, so that trials meet both ways.
 const TRIAL_LEN: usize = 4;
 
-/// Whether the shelves at the ends may go, which pushes and pops change.
+/// Whether the pages at the ends may go, which pushes and pops change.
 #[derive(Clone, Copy)]
 pub(super) enum Ends {
     Stay,
@@ -34,11 +34,11 @@ impl Ends {
         }
     }
 
-    /// Returns the memory of an entry's shelves that may go; `None` if there are none.
+    /// Returns the memory of an entry's pages that may go; `None` if there are none.
     pub(crate) fn spillable(self, entry: &Entry) -> Option<u64> {
         Some(
             entry
-                .shelf_copies(self.bytes_min())
+                .page_copies(self.bytes_min())
                 .map(|it| it.bytes as u64)
                 .sum::<u64>(),
         )
@@ -46,17 +46,17 @@ impl Ends {
     }
 }
 
-/// A value or a shelf on its way to disk.
+/// A value or a page on its way to disk.
 pub(super) enum Outgoing<'f> {
     Value(ValueCopy),
-    Shelf(&'f Found, ShelfCopy),
+    Page(&'f Found, PageCopy),
 }
 
 impl Outgoing<'_> {
     pub fn database(&self) -> DatabaseId {
         match self {
             Outgoing::Value(copy) => copy.database,
-            Outgoing::Shelf(found, _) => found.database,
+            Outgoing::Page(found, _) => found.database,
         }
     }
 
@@ -64,7 +64,7 @@ impl Outgoing<'_> {
     pub fn record(&self) -> (&[u8], Cow<'_, [u8]>) {
         match self {
             Outgoing::Value(copy) => (&copy.key[..], Cow::Borrowed(&copy.bytes[..])),
-            Outgoing::Shelf(found, copy) => (&found.key[..], Cow::Owned(copy.encode())),
+            Outgoing::Page(found, copy) => (&found.key[..], Cow::Owned(copy.encode())),
         }
     }
 
@@ -72,25 +72,25 @@ impl Outgoing<'_> {
     pub fn install(&self, partition: &mut Partition, address: Address) -> bool {
         match self {
             Outgoing::Value(copy) => partition.install_stub(copy, address),
-            Outgoing::Shelf(found, copy) => {
-                partition.install_shelf(found.database, &found.key, copy, address)
+            Outgoing::Page(found, copy) => {
+                partition.install_page(found.database, &found.key, copy, address)
             }
         }
     }
 }
 
-/// Visits the keys that have cold shelves, each under its lock.
-pub(super) fn for_each_shelved(
+/// Visits the keys that have cold pages, each under its lock.
+pub(super) fn for_each_paged(
     (store, lock): (&Store, Lock<'_, '_>),
     visit: &mut dyn FnMut(&mut Partition, Found),
 ) {
-    for key in store.shelf_source().map_or_else(Vec::new, |it| it.keys()) {
+    for key in store.page_source().map_or_else(Vec::new, |it| it.keys()) {
         let id = store.partition_of(&key);
         let Some(mut partition) = lock(id) else {
             continue;
         };
         for database in partition.databases() {
-            if partition.find_shelved(database, &key).is_some() {
+            if partition.find_paged(database, &key).is_some() {
                 visit(
                     &mut partition,
                     Found {
@@ -104,16 +104,16 @@ pub(super) fn for_each_shelved(
     }
 }
 
-/// Frees the shelves that reads have loaded.
+/// Frees the pages that reads have loaded.
 pub(super) fn unload_all(data: (&Store, Lock<'_, '_>)) {
-    for_each_shelved(data, &mut |partition, found| {
-        partition.unload_shelves(found.database, &found.key)
+    for_each_paged(data, &mut |partition, found| {
+        partition.unload_pages(found.database, &found.key)
     });
 }
 
 impl Tiering {
-    /// Copies about `bytes` of a key's shelves. Returns `None` if the key goes as a whole.
-    pub(super) fn copy_shelves<'f>(
+    /// Copies about `bytes` of a key's pages. Returns `None` if the key goes as a whole.
+    pub(super) fn copy_pages<'f>(
         &self,
         partition: &mut Partition,
         found: &'f Found,
@@ -122,8 +122,8 @@ impl Tiering {
     ) -> Option<Vec<Outgoing<'f>>> {
         let entry = partition
             .find(found.database, &found.key, 0)
-            .filter(|it| !it.is_stub() && !partition.is_replicated())?;
-        if !entry.goes_by_shelf() {
+            .filter(|it| !it.is_stub() && !partition.is_eventually_consistent())?;
+        if !entry.goes_by_page() {
             let len = entry
                 .list()
                 .map(|it| it.len())
@@ -139,34 +139,34 @@ impl Tiering {
             ends => ends,
         };
         let mut copied = 0;
-        let copies = entry.shelf_copies(ends.bytes_min()).take_while(|copy| {
+        let copies = entry.page_copies(ends.bytes_min()).take_while(|copy| {
             let has_room = copied < bytes;
             copied += copy.bytes as u64;
             has_room
         });
-        Some(copies.map(|copy| Outgoing::Shelf(found, copy)).collect())
+        Some(copies.map(|copy| Outgoing::Page(found, copy)).collect())
     }
 
-    /// Returns whether the shelves that reads have loaded take more than their share of memory.
+    /// Returns whether the pages that reads have loaded take more than their share of memory.
     pub fn has_loaded_too_much(&self, store: &Store) -> bool {
         let most = (self.pressure.limit() / 32).clamp(2 << 20, 256 << 20);
         store
-            .shelf_source()
+            .page_source()
             .is_some_and(|it| it.loaded_bytes() as u64 > most)
     }
 
-    /// Begins to load a shelf in the background. The cache of values may be too small to keep it.
-    pub fn read_ahead(&self, shelf: &Arc<ColdShelf>) {
+    /// Begins to load a page in the background. The cache of values may be too small to keep it.
+    pub fn read_ahead(&self, page: &Arc<ColdPage>) {
         if !self.spills_always()
             && has_threads()
-            && shelf.begin_read_ahead()
+            && page.begin_read_ahead()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let (read, shelf) = (self.preload(vec![shelf.address()]), shelf.clone());
+            let (read, page) = (self.preload(vec![page.address()]), page.clone());
             runtime.spawn(async move {
                 let _pin = read.await;
-                // The command that needs the shelf meets any error again.
-                let _ = shelf.load(Wait::No);
+                // The command that needs the page meets any error again.
+                let _ = page.load(Wait::No);
             });
         }
     }

@@ -1,6 +1,6 @@
 //! Models the rules for `checks`, which runs them in every order of events.
 //!
-//! The model is one partition with its replicas. Their decisions are those of the production code, [`PartitionCopy`] and
+//! The model is one partition with its replicas. Their decisions are those of the production code, [`ReplicaState`] and
 //! [`choose`]; what is made up here is the world around it: logs that others follow at any pace, messages that are lost,
 //! delayed or repeated, leases that run out, nodes that restart, reboot or lose power. A fault breaks one rule, and the search has to
 //! find what goes wrong.
@@ -14,13 +14,13 @@ mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_protocol::Actor;
+use coterie_disk::wal::LogOffset;
+use coterie_protocol::Incarnation;
 
 use super::{
-    Choice, Joined, NodeSet, PartitionCopy, Position, RecentVotes, Sets, Standing, Start, State,
+    Choice, Joined, NodeSet, Position, RecentVotes, ReplicaState, Sets, Standing, Start, State,
     Term, Vote, choose, vouch,
 };
-use coterie_disk::wal::LogOffset;
 
 const NODES_MAX: usize = 5;
 
@@ -35,7 +35,7 @@ enum Fault {
     /// A copy counts though it is not in step (R5).
     CountApart,
     /// A promise is lost with the power (R2).
-    ForgetPromise,
+    ForgetVote,
     /// A copy that is being filled counts like a whole one (R7).
     CountFilling,
     /// A copy that may lack changes counts like any other (R11).
@@ -79,11 +79,11 @@ enum Record {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Node {
-    copy: PartitionCopy,
+    copy: ReplicaState,
     /// Changes that the copy consists of. None while it is being filled: that is the worst case.
     history: Vec<Entry>,
     /// The last term promised on the disk, rather than with a start.
-    promised_durably: Term,
+    voted_durably: Term,
     recent_votes: RecentVotes,
     /// Its own log. A record ends at its index plus one.
     log: Vec<(Term, Record)>,
@@ -106,11 +106,11 @@ impl Node {
 
     fn restart(&mut self) {
         let copy = &self.copy;
-        self.copy = PartitionCopy::restored(
-            copy.promised(),
+        self.copy = ReplicaState::restored(
+            copy.voted_term(),
             copy.position(),
             copy.state(),
-            copy.is_short(),
+            copy.may_have_lost_log(),
         );
         (self.candidate, self.recent_votes) = Default::default();
         self.leases = [false; NODES_MAX];
@@ -119,7 +119,7 @@ impl Node {
     /// Where its present term starts in its log.
     fn start(&self) -> usize {
         let is_start = |record: &(Term, Record)| {
-            record.0 == self.copy.promised() && matches!(record.1, Record::Start(_))
+            record.0 == self.copy.voted_term() && matches!(record.1, Record::Start(_))
         };
         self.log
             .iter()
@@ -134,7 +134,7 @@ enum Message {
         term: Term,
         from: usize,
     },
-    Promise {
+    Vote {
         term: Term,
         from: usize,
         place: usize,
@@ -207,8 +207,8 @@ fn bit(node: usize) -> NodeSet {
     1 << node
 }
 
-fn actor(node: usize) -> Actor {
-    Actor(node as u16 + 1)
+fn incarnation(node: usize) -> Incarnation {
+    Incarnation(node as u16 + 1)
 }
 
 impl Partition {
@@ -234,40 +234,40 @@ impl Partition {
                 wait => wait,
             },
             Fault::CountFilling => changed(&|standing| {
-                if standing.filling.is_some() {
-                    standing.filling = Some(Term::ZERO);
+                if standing.snapshot_transfer.is_some() {
+                    standing.snapshot_transfer = Some(Term::ZERO);
                     standing.position = Position::ZERO;
                 }
             }),
-            Fault::CountShort => changed(&|standing| standing.is_short = false),
-            Fault::CountShortMajority if votes.iter().all(|it| it.standing.is_short) => {
-                changed(&|standing| standing.is_short = false)
+            Fault::CountShort => changed(&|standing| standing.may_have_lost_log = false),
+            Fault::CountShortMajority if votes.iter().all(|it| it.standing.may_have_lost_log) => {
+                changed(&|standing| standing.may_have_lost_log = false)
             }
             _ => choose(&self.sets(), promises),
         }
     }
 
-    fn promise(&self, world: &mut World, number: usize, term: Term) -> Option<Vote> {
+    fn vote_for(&self, world: &mut World, number: usize, term: Term) -> Option<Vote> {
         let lease = world.nodes[number].lease;
-        let is_lent = lease.is_some_and(|leader| actor(leader) != term.leader());
+        let is_lent = lease.is_some_and(|leader| incarnation(leader) != term.leader());
         if is_lent && self.fault != Fault::IgnoreLease {
             return None;
         }
         let node = &mut world.nodes[number];
         // Without power loss, it would only multiply the states.
         let voted = if self.losses > 0 {
-            node.recent_votes.note(node.copy.promised(), term)
+            node.recent_votes.note(node.copy.voted_term(), term)
         } else {
             term
         };
-        let mut standing = node.copy.promise(term).ok()?;
+        let mut standing = node.copy.vote_for(term).ok()?;
         // Real records end at even offsets, and an odd one marks a repaired log.
         standing.position.end = LogOffset::from_u64(2 * standing.position.end.to_u64());
-        node.promised_durably = term;
+        node.voted_durably = term;
         node.candidate = None;
         Some(Vote {
             node: bit(number),
-            actor: actor(number),
+            incarnation: incarnation(number),
             voted,
             standing,
         })
@@ -284,8 +284,8 @@ impl Partition {
             Choice::Best(..) => {
                 let node = &mut world.nodes[number];
                 node.candidate = None;
-                let is_whole = !matches!(node.copy.state(), State::Filling(_));
-                if node.copy.promised() != term || !is_whole {
+                let is_whole = !matches!(node.copy.state(), State::SnapshotTransfer(_));
+                if node.copy.voted_term() != term || !is_whole {
                     return;
                 }
                 node.log.push((term, Record::Start(node.history.clone())));
@@ -315,20 +315,20 @@ impl Partition {
                     position: at,
                     history: &positions,
                 };
-                if let Ok(Joined::InStep(known)) = node.copy.follow(start) {
+                if let Ok(Joined::InSync(known)) = node.copy.follow(start) {
                     // The first position is that of no entry.
                     node.history.extend_from_slice(&history[known - 1..]);
                     node.history.push(Entry { at, change: None });
                 }
             }
             Record::Change(change) => {
-                if node.copy.take(actor(from), at.end) {
+                if node.copy.take(incarnation(from), at.end) {
                     let change = Some(change);
                     node.history.push(Entry { at, change });
                 }
             }
         }
-        if is_caught_up && node.copy.promised() == term {
+        if is_caught_up && node.copy.voted_term() == term {
             node.copy.caught_up();
         }
         if !node.copy.leads() {
@@ -341,10 +341,10 @@ impl Partition {
     fn fill(world: &mut World, leader: usize, number: usize) -> Option<()> {
         let (term, history) = {
             let leader = &world.nodes[leader];
-            (leader.copy.promised(), leader.history.clone())
+            (leader.copy.voted_term(), leader.history.clone())
         };
         let node = &mut world.nodes[number];
-        if node.copy.state() == State::Filling(term) {
+        if node.copy.state() == State::SnapshotTransfer(term) {
             let position = history.last()?.at;
             assert!(node.copy.filled(position));
             node.history = history;
@@ -359,11 +359,11 @@ impl Partition {
         let copy = world.nodes[from].copy.clone();
         let followed = world.nodes[from].followed[leader];
         let node = &mut world.nodes[leader];
-        if copy.promised() > node.copy.promised() {
+        if copy.voted_term() > node.copy.voted_term() {
             node.copy.step_down();
             return Some(());
         }
-        let counts = copy.is_in_step() || self.fault == Fault::CountApart;
+        let counts = copy.is_in_sync() || self.fault == Fault::CountApart;
         if !counts || node.acknowledged[from] >= followed {
             return None;
         }
@@ -378,7 +378,7 @@ impl Partition {
         let start = node.start();
         let mut told = Vec::new();
         for entry in &node.history {
-            let end = match entry.at.term == node.copy.promised() {
+            let end = match entry.at.term == node.copy.voted_term() {
                 true => entry.at.end.to_u64() as usize,
                 // Older changes are committed with the start.
                 false => start,
@@ -401,7 +401,7 @@ impl Partition {
     fn lose_power(&self, number: usize, node: &mut Node) -> Option<u8> {
         // A vote has synced all changes before it.
         let is_unsynced =
-            |it: &&Entry| it.at.term >= node.promised_durably || self.fault == Fault::ForgetPromise;
+            |it: &&Entry| it.at.term >= node.voted_durably || self.fault == Fault::ForgetVote;
         let last = node.history.last().filter(is_unsynced)?;
         let change = last.change?;
         // The record is sent again.
@@ -417,16 +417,16 @@ impl Partition {
         }
         let position = node.history.last().map_or(Position::ZERO, |entry| entry.at);
         let durable = match self.fault {
-            Fault::ForgetPromise => position.term,
-            _ => node.promised_durably.max(position.term),
+            Fault::ForgetVote => position.term,
+            _ => node.voted_durably.max(position.term),
         };
         let state = if durable == position.term {
-            State::InStep
+            State::InSync
         } else {
-            State::Apart
+            State::OutOfSync
         };
-        let mut copy = PartitionCopy::restored(durable, position, state, false);
-        copy.set_short();
+        let mut copy = ReplicaState::restored(durable, position, state, false);
+        copy.note_possible_log_loss();
         node.copy = copy;
         node.restart();
         Some(change)
@@ -443,7 +443,7 @@ impl Partition {
         let started = holders(&|other| node.acknowledged[other] >= start);
         let leased = holders(&|other| match self.leases {
             true => node.leases[other],
-            false => world.nodes[other].copy.promised() == node.copy.promised(),
+            false => world.nodes[other].copy.voted_term() == node.copy.voted_term(),
         });
         let is_started = self.sets().have_majority(started) || self.fault == Fault::NoStart;
         node.copy.leads() && is_started && self.sets().have_majority(leased)

@@ -1,6 +1,6 @@
 //! Which replica goes on when a partition has no leader.
 
-use coterie_protocol::Actor;
+use coterie_protocol::Incarnation;
 
 use super::{Position, Standing, Term};
 
@@ -61,14 +61,14 @@ pub enum Choice {
 ///
 /// If all have answered and that leaves too few, waiting would bring nothing: the best whole copy goes on, short or not.
 pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
-    let short = nodes_of(promises, |standing| standing.is_short);
+    let short = nodes_of(promises, |standing| standing.may_have_lost_log);
     let choice = choose_among_sound(sets, promises);
     let best = || {
         best_of(promises, |_| true).map_or(Choice::Wait, |(node, best)| {
             Choice::Best(*node, best.position)
         })
     };
-    coterie_base::test_hooks::plant!(
+    coterie_base::test_hooks::inject_bug!(
         ShortMajorityElects,
         if sets.have_majority(short) {
             return best();
@@ -84,7 +84,7 @@ pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Vote {
     pub node: NodeSet,
-    pub actor: Actor,
+    pub incarnation: Incarnation,
     /// It has voted in no later term than this, except for the candidate.
     pub voted: Term,
     pub standing: Standing,
@@ -101,16 +101,16 @@ pub struct RecentVotes {
 
 impl RecentVotes {
     /// Returns [`Vote::voted`] of a replica that has promised a term.
-    pub fn voted(&self, promised: Term, candidate: Actor) -> Term {
-        match promised == self.latest && promised.leader() == candidate {
+    pub fn voted(&self, voted_term: Term, candidate: Incarnation) -> Term {
+        match voted_term == self.latest && voted_term.leader() == candidate {
             true => self.before,
-            false => promised,
+            false => voted_term,
         }
     }
 
     /// Notes a vote in the `next` term, and returns its [`Vote::voted`].
-    pub fn note(&mut self, promised: Term, next: Term) -> Term {
-        (self.before, self.latest) = (self.voted(promised, next.leader()), next);
+    pub fn note(&mut self, voted_term: Term, next: Term) -> Term {
+        (self.before, self.latest) = (self.voted(voted_term, next.leader()), next);
         self.before
     }
 }
@@ -121,34 +121,36 @@ impl RecentVotes {
 /// has every change that the others can have lost. They then vote as during a resynchronization by it: they count, but can't lead.
 pub fn vouch(sets: &Sets, votes: &[Vote]) -> Vec<(NodeSet, Standing)> {
     let told = Vec::from_iter(votes.iter().map(|it| (it.node, it.standing)));
-    if nodes_of(&told, |it| it.is_short) == 0 || choose(sets, &told) != Choice::Wait {
+    if nodes_of(&told, |it| it.may_have_lost_log) == 0 || choose(sets, &told) != Choice::Wait {
         return told;
     }
     let is_last_leader = |Vote {
-                              actor, standing, ..
+                              incarnation,
+                              standing,
+                              ..
                           }: &&Vote| {
         let term = standing.position.term;
         // A repair may have removed votes.
         let witnesses = votes
             .iter()
             .filter(|it| it.voted <= term && !it.standing.is_damaged());
-        term.leader() == *actor
+        term.leader() == *incarnation
             && term > Term::ZERO
             && standing.is_complete()
-            && !standing.is_short
+            && !standing.may_have_lost_log
             && sets.have_majority(witnesses.fold(0, |all, it| all | it.node))
     };
     let Some(leader) = votes.iter().find(is_last_leader) else {
         return told;
     };
     let vouched = |(node, standing): (NodeSet, Standing)| {
-        let filling = (node != leader.node).then_some(leader.standing.position.term);
-        let is_short = standing.is_damaged();
+        let snapshot_transfer = (node != leader.node).then_some(leader.standing.position.term);
+        let may_have_lost_log = standing.is_damaged();
         (
             node,
             Standing {
-                filling,
-                is_short,
+                snapshot_transfer,
+                may_have_lost_log,
                 ..standing
             },
         )
@@ -167,21 +169,21 @@ fn best_of(
 ) -> Option<&(NodeSet, Standing)> {
     let whole = promises
         .iter()
-        .filter(|(_, it)| it.filling.is_none() && counts(it));
+        .filter(|(_, it)| it.snapshot_transfer.is_none() && counts(it));
     whole.max_by_key(|(node, standing)| (standing.position, std::cmp::Reverse(*node)))
 }
 
 fn choose_among_sound(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
-    let counts = |standing: &Standing| !standing.is_short;
+    let counts = |standing: &Standing| !standing.may_have_lost_log;
     let Some((node, Standing { position, .. })) = best_of(promises, counts) else {
         return Choice::Wait;
     };
     let counted = nodes_of(promises, |standing| {
         let has_all = |term| position.term >= term && *position >= standing.position;
-        counts(standing) && standing.filling.is_none_or(has_all)
+        counts(standing) && standing.snapshot_transfer.is_none_or(has_all)
     });
     if sets.have_majority(counted) {
-        coterie_base::test_hooks::plant!(
+        coterie_base::test_hooks::inject_bug!(
             WorseCopyLeads,
             return Choice::Best(promises[0].0, promises[0].1.position)
         );
@@ -195,21 +197,21 @@ fn choose_among_sound(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
 mod tests {
     use super::*;
 
-    fn copy(term: Term, filling: Option<Term>, is_short: bool) -> Standing {
+    fn copy(term: Term, snapshot_transfer: Option<Term>, may_have_lost_log: bool) -> Standing {
         Standing {
             position: Position {
                 term,
                 ..Position::ZERO
             },
-            filling,
-            is_short,
+            snapshot_transfer,
+            may_have_lost_log,
         }
     }
 
     #[test]
     fn a_leader_that_lost_power_while_it_filled_a_copy_goes_on_when_all_have_answered() {
-        let (sets, old) = (Sets::new(0b111, None), Term::ZERO.next(Actor(1)));
-        let new = old.next(Actor(1));
+        let (sets, old) = (Sets::new(0b111, None), Term::ZERO.next(Incarnation(1)));
+        let new = old.next(Incarnation(1));
         let all = [
             (1, copy(new, None, true)),
             (2, copy(old, Some(new), false)),
@@ -246,24 +248,24 @@ mod tests {
 
     #[test]
     fn a_failed_election_is_hidden_only_from_its_candidate() {
-        let (mut recent, first) = (RecentVotes::default(), Term::ZERO.next(Actor(1)));
-        let second = first.next(Actor(1));
-        let third = second.next(Actor(1));
+        let (mut recent, first) = (RecentVotes::default(), Term::ZERO.next(Incarnation(1)));
+        let second = first.next(Incarnation(1));
+        let third = second.next(Incarnation(1));
         assert_eq!(
             [recent.note(first, second), recent.note(second, third)],
             [first; 2]
         );
-        let rival = third.next(Actor(2));
+        let rival = third.next(Incarnation(2));
         assert_eq!(recent.note(third, rival), third);
-        assert_eq!(recent.voted(rival, Actor(1)), rival);
+        assert_eq!(recent.voted(rival, Incarnation(1)), rival);
     }
 
     #[test]
     fn only_the_last_leader_vouches_for_a_replica_that_lost_power() {
-        let (sets, term) = (Sets::new(0b111, None), Term::ZERO.next(Actor(2)));
+        let (sets, term) = (Sets::new(0b111, None), Term::ZERO.next(Incarnation(2)));
         let vote = |number: u16, voted, standing| Vote {
             node: 1 << (number - 1),
-            actor: Actor(number),
+            incarnation: Incarnation(number),
             voted,
             standing,
         };
@@ -275,7 +277,7 @@ mod tests {
             Choice::Best(2, whole.position)
         );
         for votes in [
-            [vote(1, term.next(Actor(3)), short), leader],
+            [vote(1, term.next(Incarnation(3)), short), leader],
             [vote(1, term, copy(Term::ZERO, None, true)), leader],
             [vote(1, term, short), vote(3, term, whole)],
             [vote(1, term, whole), vote(2, term, short)],

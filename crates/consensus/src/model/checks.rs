@@ -139,7 +139,7 @@ impl Scene {
             writes: 3,
             takeovers: 0,
             restarts: 0,
-            losses: u8::from(matches!(fault, Fault::ForgetPromise | Fault::CountShort)),
+            losses: u8::from(matches!(fault, Fault::ForgetVote | Fault::CountShort)),
             ..BOUNDS
         };
         Scene {
@@ -161,18 +161,18 @@ impl Scene {
 
     fn elect_by(mut self, node: usize, voters: &[usize]) -> Self {
         self = self.step(Action::Campaign(node));
-        let term = self.world.nodes[node].copy.promised();
+        let term = self.world.nodes[node].copy.voted_term();
         for &by in voters {
             self = self.step(Action::Deliver(by, Message::Prepare { term, from: node }));
-            let is_its = |it: &&Message| matches!(it, Message::Promise { term: of, from, .. } if (*of, *from) == (term, by));
-            let promise = self
+            let is_its = |it: &&Message| matches!(it, Message::Vote { term: of, from, .. } if (*of, *from) == (term, by));
+            let vote_for = self
                 .world
                 .network
                 .iter()
                 .find(is_its)
                 .expect("a promise")
                 .clone();
-            self = self.step(Action::Deliver(node, promise));
+            self = self.step(Action::Deliver(node, vote_for));
         }
         self
     }
@@ -182,7 +182,7 @@ impl Scene {
         while self.world.nodes[node].followed[leader] < self.world.nodes[leader].log.len() {
             self = self.step(Action::Follow(node, leader));
         }
-        match self.world.nodes[node].copy.is_in_step() {
+        match self.world.nodes[node].copy.is_in_sync() {
             true => self.step(Action::Acknowledge(leader, node)),
             false => self,
         }
@@ -221,7 +221,7 @@ fn every_broken_rule_is_noticed() {
             1,
         ),
         (
-            Fault::ForgetPromise,
+            Fault::ForgetVote,
             |scene| scene.elect(0, 1).step(Action::Write(0)).follow(1, 0),
             1,
             1,

@@ -1,4 +1,4 @@
-//! Loads those shelves of a long list or stream that a handler is about to use. It asks before its first change.
+//! Loads those pages of a long list or stream that a handler is about to use. It asks before its first change.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use coterie_engine::transaction::loads::Missing;
 use coterie_protocol::DatabaseId;
 use coterie_store::effect::Effect;
 use coterie_store::value::cold::{ColdError, Wait};
-use coterie_store::{Blocks, ColdShelf, Entry, Part, Shelved};
+use coterie_store::{Blocks, ColdPage, Entry, Paged, Part};
 
 use super::delay::LOAD_BYTES_MAX;
 use super::{COMMAND_BYTES_MIN, check_size, miss, unreadable};
@@ -36,7 +36,7 @@ pub enum Direction {
     Backward,
 }
 
-/// Loads shelves while a view borrows the transaction. Its errors are a miss, an unreadable shelf, or too many for memory.
+/// Loads pages while a view borrows the transaction. Its errors are a miss, an unreadable page, or too many for memory.
 #[derive(Clone, Copy)]
 pub struct Loader<'n> {
     pub(crate) node: &'n Node,
@@ -52,31 +52,31 @@ impl<'c> Call<'c, '_> {
         }
     }
 
-    /// Loads the shelves that some effects on one key change, or need for Redis replicas.
+    /// Loads the pages that some effects on one key change, or need for Redis replicas.
     #[inline]
-    pub fn load_shelves_for(&self, database: DatabaseId, effects: &[Effect<'_>]) -> CommandResult {
+    pub fn load_pages_for(&self, database: DatabaseId, effects: &[Effect<'_>]) -> CommandResult {
         let key = effects
             .first()
             .filter(|_| self.transaction.may_have_stubs())
             .and_then(Effect::key);
         match key
             .and_then(|key| self.transaction.find(database, key))
-            .filter(|it| it.has_cold_shelves())
+            .filter(|it| it.has_cold_pages())
         {
             Some(entry) => self.loader().load(effects.iter().flat_map(|it| {
                 let told = self.transaction.cold_to_tell(database, it);
-                entry.cold_shelves_for(it).into_iter().chain(told)
+                entry.cold_pages_for(it).into_iter().chain(told)
             })),
             None => Ok(()),
         }
     }
 }
 
-/// Returns whether a worker may go through the cold shelves with these elements.
+/// Returns whether a worker may go through the cold pages with these elements.
 pub fn is_short(blocks: &Blocks, indices: Range<usize>) -> bool {
     blocks
         .cold_at(indices)
-        .map(ColdShelf::bytes)
+        .map(ColdPage::bytes)
         .try_fold(LOAD_BYTES_MAX, usize::checked_sub)
         .is_some()
 }
@@ -88,7 +88,7 @@ fn whole_bytes_max(maxmemory: u64, machine: u64) -> u64 {
 }
 
 impl Loader<'_> {
-    /// Loads all shelves of a key, for a command that copies it.
+    /// Loads all pages of a key, for a command that copies it.
     pub fn load_whole(self, entry: &Entry) -> CommandResult {
         if entry.is_partial() {
             return Err(INCOMPLETE);
@@ -104,84 +104,84 @@ impl Loader<'_> {
 
     /// The same for a command that also needs this much memory for each element.
     pub fn load_whole_with(self, entry: &Entry, element_bytes: usize) -> CommandResult {
-        if entry.cold_shelf_bytes() <= LOAD_BYTES_MAX {
-            return self.load(entry.cold_shelves());
+        if entry.cold_page_bytes() <= LOAD_BYTES_MAX {
+            return self.load(entry.cold_pages());
         }
         if !self.may_block {
             return Err(miss(Missing::default()));
         }
         let limit = whole_bytes_max(self.node.config.load().maxmemory, usable_memory());
-        let missing = Vec::from_iter(entry.cold_shelves().filter(|it| !it.is_loaded()));
+        let missing = Vec::from_iter(entry.cold_pages().filter(|it| !it.is_loaded()));
         let mut left: usize = missing.iter().map(|it| it.bytes()).sum();
-        let source = self.node.engine.store().shelf_source();
-        for batch in missing.chunks(ColdShelf::BATCH) {
-            let _loaded = ColdShelf::preload_chunks(batch);
-            for &shelf in batch {
+        let source = self.node.engine.store().page_source();
+        for batch in missing.chunks(ColdPage::BATCH) {
+            let _loaded = ColdPage::preload_chunks(batch);
+            for &page in batch {
                 // Other commands may be doing the same.
                 let loaded = source.map_or(0, |it| it.loaded_bytes());
                 if (COPIES * (loaded + left) + element_bytes * entry.element_count()) as u64 > limit
                 {
                     return Err(TOO_LONG);
                 }
-                self.load([shelf])?;
-                left -= shelf.bytes();
+                self.load([page])?;
+                left -= page.bytes();
             }
         }
         Ok(())
     }
 
-    /// Loads shelves for the rest of the command.
+    /// Loads pages for the rest of the command.
     #[inline]
-    pub fn load<'s>(self, shelves: impl IntoIterator<Item = &'s ColdShelf>) -> CommandResult {
-        let shelves = Vec::from_iter(shelves.into_iter().filter(|it| !it.is_loaded()));
-        if shelves.is_empty() {
+    pub fn load<'s>(self, pages: impl IntoIterator<Item = &'s ColdPage>) -> CommandResult {
+        let pages = Vec::from_iter(pages.into_iter().filter(|it| !it.is_loaded()));
+        if pages.is_empty() {
             Ok(())
         } else {
-            self.load_missing(shelves)
+            self.load_missing(pages)
         }
     }
 
-    /// Loads one of a series of shelves whose total size is not known beforehand.
+    /// Loads one of a series of pages whose total size is not known beforehand.
     #[inline]
-    pub(crate) fn load_another(self, shelf: Option<&ColdShelf>) -> CommandResult {
-        if shelf.is_some_and(|it| !it.is_loaded()) {
+    pub(crate) fn load_another(self, page: Option<&ColdPage>) -> CommandResult {
+        if page.is_some_and(|it| !it.is_loaded()) {
             self.check_loaded()?;
         }
-        self.load(shelf)
+        self.load(page)
     }
 
-    /// Fails a long command if the loaded shelves fill the memory.
+    /// Fails a long command if the loaded pages fill the memory.
     pub(crate) fn check_loaded(self) -> CommandResult {
         let source = self
             .node
             .engine
             .store()
-            .shelf_source()
+            .page_source()
             .filter(|_| self.may_block);
         check_size(self.node, source.map_or(0, |it| it.loaded_bytes()))
     }
 
     #[cold]
-    fn load_missing(self, mut shelves: Vec<&ColdShelf>) -> CommandResult {
-        // The copies of a key have shelves of their own at the same addresses.
-        shelves.sort_unstable_by_key(|it| (it.address(), std::ptr::from_ref(*it)));
-        shelves.dedup_by_key(|it| std::ptr::from_ref(*it));
-        check_size(self.node, shelves.iter().map(|it| it.bytes()).sum())?;
+    fn load_missing(self, mut pages: Vec<&ColdPage>) -> CommandResult {
+        // The copies of a key have pages of their own at the same addresses.
+        pages.sort_unstable_by_key(|it| (it.address(), std::ptr::from_ref(*it)));
+        pages.dedup_by_key(|it| std::ptr::from_ref(*it));
+        check_size(self.node, pages.iter().map(|it| it.bytes()).sum())?;
         let mut missing = Missing::default();
         let wait = if self.may_block {
             Wait::Block
         } else {
             Wait::No
         };
-        for batch in shelves.chunks(ColdShelf::BATCH) {
-            let _loaded = self.may_block.then(|| ColdShelf::preload_chunks(batch));
-            for shelf in batch {
-                match shelf.load(wait) {
+        for batch in pages.chunks(ColdPage::BATCH) {
+            let _loaded = self.may_block.then(|| ColdPage::preload_chunks(batch));
+            for page in batch {
+                match page.load(wait) {
                     Err(ColdError::NotLoaded(address)) => {
                         missing.addresses.push(address);
-                        missing.bytes += shelf.bytes();
+                        missing.bytes += page.bytes();
                     }
-                    loaded => loaded.map_err(|error| unreadable(shelf.key(), error))?,
+                    loaded => loaded.map_err(|error| unreadable(page.key(), error))?,
                 }
             }
         }
@@ -198,16 +198,16 @@ impl Loader<'_> {
 
     /// Loads the elements at these indices.
     #[inline]
-    pub fn load_at<'v>(self, view: impl Shelved<'v>, indices: Range<usize>) -> CommandResult {
+    pub fn load_at<'v>(self, view: impl Paged<'v>, indices: Range<usize>) -> CommandResult {
         view.cold_blocks()
             .map_or(Ok(()), |it| self.load(it.cold_at(indices)))
     }
 
-    /// The same for a consumer, whose next shelf is read ahead.
+    /// The same for a consumer, whose next page is read ahead.
     #[inline]
     pub fn load_next<'v>(
         self,
-        view: impl Shelved<'v>,
+        view: impl Paged<'v>,
         indices: Range<usize>,
         direction: Direction,
     ) -> CommandResult {
@@ -223,11 +223,11 @@ impl Loader<'_> {
         indices: Range<usize>,
         direction: Direction,
     ) -> CommandResult {
-        let shelves = Vec::from_iter(blocks.cold_at(indices));
-        self.load(shelves.iter().copied())?;
+        let pages = Vec::from_iter(blocks.cold_at(indices));
+        self.load(pages.iter().copied())?;
         let (farthest, step) = match direction {
-            Direction::Forward => (shelves.last(), 1),
-            Direction::Backward => (shelves.first(), -1),
+            Direction::Forward => (pages.last(), 1),
+            Direction::Backward => (pages.first(), -1),
         };
         if let Some(farthest) = farthest {
             // A right guess shows that the reader is sequential.
@@ -241,7 +241,7 @@ impl Loader<'_> {
 
     /// Like [`Loader::search`], for a command that is going to visit all these elements.
     #[inline]
-    pub fn read<'v, V: Shelved<'v>>(
+    pub fn read<'v, V: Paged<'v>>(
         self,
         view: V,
         indices: Range<usize>,
@@ -259,9 +259,9 @@ impl Loader<'_> {
     }
 
     /// Visits the elements at these indices in parts, as long as `visit` returns `true`. It gets a view and indices within
-    /// that. A long search keeps only one cold shelf in memory at a time.
+    /// that. A long search keeps only one cold page in memory at a time.
     #[inline]
-    pub fn search<'v, V: Shelved<'v>>(
+    pub fn search<'v, V: Paged<'v>>(
         self,
         view: V,
         indices: Range<usize>,
@@ -270,13 +270,13 @@ impl Loader<'_> {
     ) -> CommandResult {
         match view.cold_blocks() {
             None => visit(view.whole(), indices).map(drop),
-            Some(blocks) => self.search_shelves(blocks, indices, direction, &mut |part, within| {
+            Some(blocks) => self.search_pages(blocks, indices, direction, &mut |part, within| {
                 visit(V::part(part), within)
             }),
         }
     }
 
-    fn search_shelves(
+    fn search_pages(
         self,
         blocks: &Blocks,
         indices: Range<usize>,
@@ -285,17 +285,17 @@ impl Loader<'_> {
     ) -> CommandResult {
         let mut cold_bytes = 0;
         for (number, within) in blocks.spans(indices, direction == Direction::Backward) {
-            let cold = blocks.cold_shelf(number);
+            let cold = blocks.cold_page(number);
             if !self.may_block {
-                cold_bytes += cold.map_or(0, ColdShelf::bytes);
+                cold_bytes += cold.map_or(0, ColdPage::bytes);
                 if cold_bytes > LOAD_BYTES_MAX {
                     return Err(miss(Missing::default()));
                 }
                 self.load(cold)?;
             }
-            let shelf = (blocks.read_shelf(number, Wait::Block))
-                .map_err(|error| unreadable(cold.map(ColdShelf::key).unwrap_or_default(), error))?;
-            if !visit(&Part::of(shelf), within)? {
+            let page = (blocks.read_page(number, Wait::Block))
+                .map_err(|error| unreadable(cold.map(ColdPage::key).unwrap_or_default(), error))?;
+            if !visit(&Part::of(page), within)? {
                 break;
             }
         }

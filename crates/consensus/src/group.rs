@@ -3,21 +3,21 @@
 //! One record may change several partitions of a group, so no partition may get a leader of its own: that one might lack
 //! a record that the leader of another keeps.
 
-use super::{Choice, NodeSet, PartitionCopy, Position, Sets, Standing, State, Term};
+use super::{Choice, NodeSet, Position, ReplicaState, Sets, Standing, State, Term};
 
 /// Returns whether a partition follows the leader of a grouped term, so that a vote in any partition has to stop it (G2).
-pub fn follows(copy: &PartitionCopy, term: Term) -> bool {
-    term.is_grouped() && copy.is_in_step() && copy.promised() == term && !copy.leads()
+pub fn follows(copy: &ReplicaState, term: Term) -> bool {
+    term.is_grouped() && copy.is_in_sync() && copy.voted_term() == term && !copy.leads()
 }
 
 /// Returns whether a partition has voted for a term, and may yet get in sync by its start.
-pub fn awaits_start(copy: &PartitionCopy, term: Term) -> bool {
-    copy.promised() == term && copy.position().term < term
+pub fn awaits_start(copy: &ReplicaState, term: Term) -> bool {
+    copy.voted_term() == term && copy.position().term < term
 }
 
 /// Returns whether a partition fell out of sync within a grouped term, which its position does not tell (G3).
-pub fn is_behind(copy: &PartitionCopy, term: Term) -> bool {
-    term.is_grouped() && copy.state() == State::Apart && copy.position().term == term
+pub fn is_behind(copy: &ReplicaState, term: Term) -> bool {
+    term.is_grouped() && copy.state() == State::OutOfSync && copy.position().term == term
 }
 
 /// Returns the standing of a replica of the group, given those of its partitions (G3).
@@ -28,21 +28,26 @@ pub fn standing(partitions: &[Standing]) -> Standing {
     let positions = || partitions.iter().map(|it| it.position);
     let latest = positions().max().unwrap_or_default();
     let is_mixed = latest.term.is_grouped() && positions().any(|it| it.term != latest.term);
-    let filling = partitions.iter().filter_map(|it| it.filling).max();
+    let snapshot_transfer = partitions
+        .iter()
+        .filter_map(|it| it.snapshot_transfer)
+        .max();
     let complete = Standing {
         position: latest,
-        filling: None,
-        is_short: partitions.iter().any(|it| it.is_short),
+        snapshot_transfer: None,
+        may_have_lost_log: partitions.iter().any(|it| it.may_have_lost_log),
     };
-    coterie_base::test_hooks::plant!(PartialReplicaLeads, return complete);
-    if filling.is_none() && !is_mixed {
+    coterie_base::test_hooks::inject_bug!(PartialReplicaLeads, return complete);
+    if snapshot_transfer.is_none() && !is_mixed {
         return complete;
     }
     // A position in an earlier term needs no defence: the next leader must have the start of this one.
-    let behind = partitions.iter().filter(|it| it.filling.is_some());
+    let behind = partitions
+        .iter()
+        .filter(|it| it.snapshot_transfer.is_some());
     Standing {
         position: behind.map(|it| it.position).max().unwrap_or_default(),
-        filling: filling.max(Some(latest.term)),
+        snapshot_transfer: snapshot_transfer.max(Some(latest.term)),
         ..complete
     }
 }
@@ -92,9 +97,11 @@ impl PriorVotes {
             self.expire(partitions);
         }
         let prior = *self.votes.get(partition)?;
-        let is_partial = standing(partitions).filling.is_some_and(Term::is_grouped);
+        let is_partial = standing(partitions)
+            .snapshot_transfer
+            .is_some_and(Term::is_grouped);
         is_partial.then_some(Standing {
-            filling: prior.filling.or(Some(prior.position.term)),
+            snapshot_transfer: prior.snapshot_transfer.or(Some(prior.position.term)),
             ..prior
         })
     }
@@ -147,7 +154,7 @@ fn votes(ballots: &[Ballot]) -> Vec<(NodeSet, Standing)> {
         let mut vote = standing(&told);
         if told.len() < ballots.len() {
             // Some partitions are moving to it. It can't lead, and a majority of the old replicas has all that is committed.
-            (vote.position, vote.filling) = (Position::ZERO, None);
+            (vote.position, vote.snapshot_transfer) = (Position::ZERO, None);
         }
         Some((node, vote))
     };
@@ -160,19 +167,19 @@ fn votes(ballots: &[Ballot]) -> Vec<(NodeSet, Standing)> {
 #[cfg(test)]
 mod tests {
     use coterie_disk::wal::LogOffset;
-    use coterie_protocol::Actor;
+    use coterie_protocol::Incarnation;
 
     use super::*;
     use crate::choose;
 
-    const FIRST: Term = Term::ZERO.next_grouped(Actor(1));
-    const SECOND: Term = FIRST.next_grouped(Actor(2));
+    const FIRST: Term = Term::ZERO.next_grouped(Incarnation(1));
+    const SECOND: Term = FIRST.next_grouped(Incarnation(2));
 
     fn at(term: Term, end: u64) -> Standing {
         Standing {
             position: Position::new(term, LogOffset::from_u64(end)),
-            filling: None,
-            is_short: false,
+            snapshot_transfer: None,
+            may_have_lost_log: false,
         }
     }
 
@@ -204,7 +211,7 @@ mod tests {
     #[test]
     fn a_replica_in_a_resync_defends_what_it_acknowledged_before() {
         let behind = Standing {
-            filling: Some(FIRST),
+            snapshot_transfer: Some(FIRST),
             ..at(FIRST, 24)
         };
         assert_eq!(elect([at(FIRST, 80), behind], [at(FIRST, 24); 2]), Some(2));

@@ -6,8 +6,8 @@ use std::hash::{BuildHasher, RandomState};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::Action::{self, *};
-use super::{BOTH, Bug, NODES, SUBSETS, World};
+use super::Action::*;
+use super::{Action, BOTH, Bug, NODES, SUBSETS, World};
 
 /// Actions that lead to a state from which a search begins.
 type Scene = &'static [&'static [Action]];

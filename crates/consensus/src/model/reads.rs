@@ -5,9 +5,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use coterie_disk::wal::LogOffset;
+
 use super::{Fault, Partition, World, bit};
 use crate::{Permit, commit_offset};
-use coterie_disk::wal::LogOffset;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Reads {
@@ -93,7 +94,7 @@ impl Partition {
         }
         let pair = bit(from) | bit(follower);
         let is_leased = self.answers_reads(world, from) || self.fault == Fault::IndexWithoutLease;
-        Permit::of(leader.copy.promised(), (&sets, pair), || {
+        Permit::of(leader.copy.voted_term(), (&sets, pair), || {
             is_leased.then_some(committed)
         })
     }

@@ -8,15 +8,15 @@
 //!
 //! | rule | what must hold | where |
 //! | --- | --- | --- |
-//! | R1 | Only the leader of a term writes under it. | [`PartitionCopy::wrote`] |
-//! | R2 | A replica takes in a change only under the term it has promised, and in order. | [`PartitionCopy::take`] |
+//! | R1 | Only the leader of a term writes under it. | [`ReplicaState::wrote`] |
+//! | R2 | A replica takes in a change only under the term it has promised, and in order. | [`ReplicaState::take`] |
 //! | R3 | A takeover needs promises from a majority, and goes on from the best copy among them. | [`choose`] |
-//! | R4 | A term begins with a start. Until a majority has it, no client is answered. | [`PartitionCopy::follow`] |
-//! | R5 | A copy counts for a change only while it is in step. | [`PartitionCopy::is_in_step`] |
-//! | R6 | Who hears of a higher term leads no more. | [`PartitionCopy::promise`], [`PartitionCopy::follow`] |
-//! | R7 | A copy that differs is made equal to the leader's, and does not count until it is whole. | [`PartitionCopy::fill`] |
+//! | R4 | A term begins with a start. Until a majority has it, no client is answered. | [`ReplicaState::follow`] |
+//! | R5 | A copy counts for a change only while it is in step. | [`ReplicaState::is_in_sync`] |
+//! | R6 | Who hears of a higher term leads no more. | [`ReplicaState::vote_for`], [`ReplicaState::follow`] |
+//! | R7 | A copy that differs is made equal to the leader's, and does not count until it is whole. | [`ReplicaState::fill`] |
 //! | R8 | A leader answers reads alone only while a majority gives it a lease. | [`leased_until`] |
-//! | R9 | A node promises nothing to others while its lease lasts. | [`Lender::may_promise`] |
+//! | R9 | A node promises nothing to others while its lease lasts. | [`Lender::may_vote`] |
 //! | R11 | A copy that may lack what it acknowledged counts only with its last leader, or with all others. | [`vouch`], [`choose`] |
 //! | R12 | While a partition moves, majorities of both sets of replicas are needed. | [`Sets`] |
 //! | F1, F2, F4 | A follower answers reads from what its leader had after they arrived, and only if that is committed. | [`Permit`] |
@@ -39,5 +39,5 @@ pub use choice::{Choice, NodeSet, RecentVotes, Sets, Vote, choose, vouch};
 pub use lease::Bitmap;
 pub use lease::{EXTENSION_MAX_NS, Grant, LEASE_NS, Lender, leased_until};
 pub use reads::{Committed, Permit, commit_offset};
-pub use replica::{Joined, Outdated, PartitionCopy, Standing, Start, State};
+pub use replica::{Joined, Outdated, ReplicaState, Standing, Start, State};
 pub use term::{Position, Term};

@@ -10,28 +10,28 @@ use tokio::net::{TcpSocket, TcpStream};
 
 /// An address to listen on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Door {
+pub struct ListenAddress {
     /// Address and port; with port 0, the system chooses a free one.
     pub address: SocketAddr,
     /// Whether the address may be missing on this machine without an error.
     pub is_optional: bool,
 }
 
-impl From<SocketAddr> for Door {
-    fn from(address: SocketAddr) -> Door {
-        Door {
+impl From<SocketAddr> for ListenAddress {
+    fn from(address: SocketAddr) -> ListenAddress {
+        ListenAddress {
             address,
             is_optional: false,
         }
     }
 }
 
-impl Door {
+impl ListenAddress {
     /// Reads a word of `bind`. A host name is looked up, which blocks.
     ///
     /// # Errors
     /// The word is neither an address nor the name of a known host.
-    pub fn read(word: &str, port: u16) -> io::Result<Door> {
+    pub fn read(word: &str, port: u16) -> io::Result<ListenAddress> {
         let name = word.strip_prefix('-');
         let is_optional = name.is_some();
         let ip = match name.unwrap_or(word) {
@@ -43,7 +43,7 @@ impl Door {
                 Err(_) => looked_up(name)?,
             },
         };
-        Ok(Door {
+        Ok(ListenAddress {
             address: SocketAddr::new(ip, port),
             is_optional,
         })
@@ -51,7 +51,7 @@ impl Door {
 
     /// Returns the same address for this machine only: its loopback address.
     #[must_use]
-    pub fn local(mut self) -> Door {
+    pub fn local(mut self) -> ListenAddress {
         match self.address.ip() {
             ip if ip.is_loopback() => {}
             IpAddr::V4(_) => self.address.set_ip(Ipv4Addr::LOCALHOST.into()),
@@ -158,20 +158,20 @@ mod tests {
             ("localhost", "127.0.0.1:7", false),
         ] {
             let address = address.parse().unwrap();
-            let door = Door {
+            let listen_address = ListenAddress {
                 address,
                 is_optional,
             };
-            assert_eq!(Door::read(word, 7).unwrap(), door);
+            assert_eq!(ListenAddress::read(word, 7).unwrap(), listen_address);
         }
         // Too long for a host name, so that no name server is asked.
-        assert!(Door::read(&"a".repeat(300), 7).is_err());
+        assert!(ListenAddress::read(&"a".repeat(300), 7).is_err());
         for (word, address) in [
             ("::*", "[::1]:7"),
             ("192.0.2.1", "127.0.0.1:7"),
             ("127.0.0.2", "127.0.0.2:7"),
         ] {
-            let local = Door::read(word, 7).unwrap().local();
+            let local = ListenAddress::read(word, 7).unwrap().local();
             assert_eq!(local.address, address.parse().unwrap());
         }
     }

@@ -1,18 +1,18 @@
-//! A shelf: some dozen neighbouring blocks, which snapshots share and which go to disk together.
+//! A page: some dozen neighbouring blocks, which snapshots share and which go to disk together.
 
 use std::sync::Arc;
 
 use coterie_base::allocator::defragment::{Defragment, Defragmenter, Progress};
 use coterie_base::allocator::size_class;
 
-use super::{Block, ColdShelf};
+use super::{Block, ColdPage};
 use crate::containers::buffer_bytes;
 
 /// Memory of an `Arc` with a vector, in bytes.
 const ARC_BYTES: usize = 48;
 
 #[derive(Clone)]
-pub(super) struct Shelf {
+pub(super) struct Page {
     pub contents: Contents,
     /// Number of elements.
     pub len: usize,
@@ -23,35 +23,35 @@ pub(super) struct Shelf {
 #[derive(Clone)]
 pub(super) enum Contents {
     Resident(Arc<Vec<Block>>),
-    Cold(Arc<ColdShelf>),
+    Cold(Arc<ColdPage>),
 }
 
-impl Shelf {
+impl Page {
     pub fn of(mut blocks: Vec<Block>) -> Self {
         // A copy of the vector has no spare capacity, and must take as much memory.
         blocks.shrink_to_fit();
-        Shelf::sharing(Arc::new(blocks))
+        Page::sharing(Arc::new(blocks))
     }
 
     pub fn sharing(blocks: Arc<Vec<Block>>) -> Self {
         let bytes: usize = blocks.iter().map(Block::allocated_bytes).sum();
-        Shelf {
+        Page {
             len: blocks.iter().map(Block::len).sum(),
             bytes: bytes + buffer_bytes(&blocks) + ARC_BYTES,
             contents: Contents::Resident(blocks),
         }
     }
 
-    pub fn on_disk(cold: ColdShelf) -> Self {
-        Shelf {
+    pub fn on_disk(cold: ColdPage) -> Self {
+        Page {
             len: cold.stub.len as usize,
-            bytes: size_class(2 * size_of::<usize>() + size_of::<ColdShelf>()),
+            bytes: size_class(2 * size_of::<usize>() + size_of::<ColdPage>()),
             contents: Contents::Cold(Arc::new(cold)),
         }
     }
 
     #[inline]
-    pub fn cold(&self) -> Option<&ColdShelf> {
+    pub fn cold(&self) -> Option<&ColdPage> {
         match &self.contents {
             Contents::Resident(_) => None,
             Contents::Cold(cold) => Some(cold),
@@ -60,10 +60,10 @@ impl Shelf {
 
     /// Memory that the blocks on disk would take, in bytes.
     pub fn cold_bytes(&self) -> usize {
-        self.cold().map_or(0, ColdShelf::bytes)
+        self.cold().map_or(0, ColdPage::bytes)
     }
 
-    /// The blocks; see [`ColdShelf::blocks`] for those on disk.
+    /// The blocks; see [`ColdPage::blocks`] for those on disk.
     #[inline(always)]
     pub fn blocks(&self) -> &Arc<Vec<Block>> {
         match &self.contents {
@@ -90,7 +90,7 @@ impl Shelf {
         }
     }
 
-    /// Whether any name from `first` to `last` is within the ends of the shelf.
+    /// Whether any name from `first` to `last` is within the ends of the page.
     pub fn overlaps(&self, first: u128, last: u128) -> bool {
         self.first() <= last && first <= self.last()
     }
@@ -101,7 +101,7 @@ impl Shelf {
     }
 }
 
-impl Defragment for Shelf {
+impl Defragment for Page {
     fn defragment(&mut self, defragmenter: &mut Defragmenter) -> Progress {
         match &mut self.contents {
             Contents::Resident(blocks) => blocks.defragment(defragmenter),

@@ -1,12 +1,12 @@
-//! The shelves behind the view of a list or stream, for commands that load what they need.
+//! The pages behind the view of a list or stream, for commands that load what they need.
 
 use std::ops::{Bound, Range};
 
 use super::elements::Elements;
 use super::{Collection, Form, ListView, StreamId, StreamView};
-use crate::value::blocks::{Blocks, ColdShelf};
+use crate::value::blocks::{Blocks, ColdPage};
 
-/// The elements of one shelf, as a collection of their own.
+/// The elements of one page, as a collection of their own.
 pub struct Part(Collection);
 
 impl Part {
@@ -20,7 +20,7 @@ impl Part {
 }
 
 /// A view of a list or stream.
-pub trait Shelved<'a>: Copy {
+pub trait Paged<'a>: Copy {
     type View<'p>;
 
     /// The blocks, if any of them are on disk.
@@ -31,7 +31,7 @@ pub trait Shelved<'a>: Copy {
     fn part(part: &Part) -> Self::View<'_>;
 }
 
-impl<'a> Shelved<'a> for ListView<'a> {
+impl<'a> Paged<'a> for ListView<'a> {
     type View<'p> = ListView<'p>;
 
     #[inline]
@@ -48,7 +48,7 @@ impl<'a> Shelved<'a> for ListView<'a> {
     }
 }
 
-impl<'a> Shelved<'a> for StreamView<'a> {
+impl<'a> Paged<'a> for StreamView<'a> {
     type View<'p> = StreamView<'p>;
 
     #[inline]
@@ -66,7 +66,7 @@ impl<'a> Shelved<'a> for StreamView<'a> {
 }
 
 impl ListView<'_> {
-    /// Indices of the elements from one position to another, if any shelf is cold. A search by index would read many.
+    /// Indices of the elements from one position to another, if any page is cold. A search by index would read many.
     pub(crate) fn cold_indices(self, first: &[u8], last: &[u8]) -> Option<Range<usize>> {
         self.cold_blocks()?;
         let [first, last] = [first, last].map(super::elements::order_of);
@@ -75,18 +75,18 @@ impl ListView<'_> {
 }
 
 impl<'a> StreamView<'a> {
-    /// The cold shelf that [`StreamView::fields`] reads.
+    /// The cold page that [`StreamView::fields`] reads.
     #[inline]
-    pub fn cold_with(self, id: StreamId) -> Option<&'a ColdShelf> {
+    pub fn cold_with(self, id: StreamId) -> Option<&'a ColdPage> {
         self.cold_blocks()?.cold_with(id.name())
     }
 
-    /// The cold shelves that [`StreamView::indices`] reads.
+    /// The cold pages that [`StreamView::indices`] reads.
     pub fn cold_across(
         self,
         min: Bound<StreamId>,
         max: Bound<StreamId>,
-    ) -> impl Iterator<Item = &'a ColdShelf> {
+    ) -> impl Iterator<Item = &'a ColdPage> {
         let cuts = [(min, false), (max, true)].map(|bound| match bound {
             (Bound::Unbounded, _) => None,
             (Bound::Included(id), false) | (Bound::Excluded(id), true) => Some(id),
@@ -96,14 +96,14 @@ impl<'a> StreamView<'a> {
             .filter_map(move |id| self.cold_blocks()?.cold_across(id?.name()))
     }
 
-    /// The cold shelf that [`StreamView::mark`] reads.
-    pub fn cold_for_mark(self) -> Option<&'a ColdShelf> {
+    /// The cold page that [`StreamView::mark`] reads.
+    pub fn cold_for_mark(self) -> Option<&'a ColdPage> {
         self.cold_at_mark().filter(|it| !it.is_lost())
     }
 
-    /// The cold shelf with entries from both before and after the mark was written.
+    /// The cold page with entries from both before and after the mark was written.
     #[inline]
-    pub(super) fn cold_at_mark(self) -> Option<&'a ColdShelf> {
+    pub(super) fn cold_at_mark(self) -> Option<&'a ColdPage> {
         self.cold_blocks()?
             .cold_across(self.written_mark().last_id.next()?.name())
     }

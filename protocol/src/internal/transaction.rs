@@ -11,14 +11,14 @@ use super::execute::{Malformed, put_bytes, put_request, take_bytes, take_request
 
 /// Transaction: commands that are executed atomically if no watched key has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Unit<'a> {
+pub struct TransactionRequest<'a> {
     /// Watched keys, each with the fingerprint that it must still have.
     pub watched: Vec<(&'a [u8], u64)>,
     /// Requests: names and arguments.
     pub requests: Vec<Vec<&'a [u8]>>,
 }
 
-impl<'a> Unit<'a> {
+impl<'a> TransactionRequest<'a> {
     /// Encodes the transaction, in the layout described in the module documentation.
     pub fn encode(&self) -> Vec<u8> {
         debug_assert!(u32::try_from(self.watched.len()).is_ok());
@@ -33,24 +33,25 @@ impl<'a> Unit<'a> {
         out
     }
 
-    /// Decodes the output of [`Unit::encode`].
+    /// Decodes the output of [`TransactionRequest::encode`].
     ///
     /// # Errors
     /// The bytes are malformed.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
         let mut fields = Fields(bytes);
-        let mut unit = Unit::default();
+        let mut transaction = TransactionRequest::default();
         let count = fields.array().map(u32::from_le_bytes).ok_or(Malformed)?;
         for _ in 0..count {
             let fingerprint = fields.u64().ok_or(Malformed)?;
             let key = take_bytes(&mut fields).ok_or(Malformed)?;
-            unit.watched.push((key, fingerprint));
+            transaction.watched.push((key, fingerprint));
         }
         while !fields.0.is_empty() {
-            unit.requests
+            transaction
+                .requests
                 .push(take_request(&mut fields).ok_or(Malformed)?);
         }
-        Ok(unit)
+        Ok(transaction)
     }
 }
 
@@ -63,21 +64,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn units_round_trip(
+        fn transactions_round_trip(
             watched in prop::collection::vec((prop::collection::vec(any::<u8>(), 0..20), any::<u64>()), 0..4),
             requests in prop::collection::vec(requests(), 0..4),
         ) {
-            let unit = Unit {
+            let transaction = TransactionRequest {
                 watched: watched.iter().map(|(key, seen)| (key.as_slice(), *seen)).collect(),
                 requests: requests.iter().map(|r| r.iter().map(Vec::as_slice).collect()).collect(),
             };
-            let bytes = unit.encode();
-            prop_assert_eq!(Unit::decode(&bytes), Ok(unit));
+            let bytes = transaction.encode();
+            prop_assert_eq!(TransactionRequest::decode(&bytes), Ok(transaction));
         }
 
         #[test]
         fn fuzz_units(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
-            let _ = Unit::decode(&bytes);
+            let _ = TransactionRequest::decode(&bytes);
         }
     }
 }
