@@ -1,319 +1,376 @@
-//! Rules for the source. Imports run downwards: the compiler sees to that between crates, and these tests within each.
-//! ARCHITECTURE.md tells what each layer is for.
+//! Imports run downwards. The compiler sees to that between crates, and these tests within each.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::path::Path;
 
-/// The layers, from the top. The longest name that fits a module counts.
-const LAYERS: &[&str] = &[
-    "simulation",
-    "main",
-    "embed",
-    "running",
-    "http",
-    "api",
-    "server",
-    "tests",
-    "import",
-    "commands",
-    "modules",
-    "indexes",
-    "regions",
-    "redis_replication",
-    "staged_copy",
-    "changes",
-    "executor",
-    "node",
-    "doctor",
-    "replication",
-    "topology",
-    "membership",
-    "transport",
-    "engine",
-    "tls",
-    "service",
-    "config",
-    "lua",
-    "acl",
-    "rdb",
-    "store",
-    "order",
-    "tier",
-    "wal",
-    "version",
-    "cluster_version",
-    "redis_version",
-    "audit",
-    "compaction",
-    "events",
-    "databases",
-    "allocator",
-    "aside",
-    "lasting",
-    "wakeups",
-    "strand",
+use crate::sources::{sources, texts};
+
+/// The modules of each crate, from the top. Those in one string form a layer, and may import each other. `lib` stands for
+/// the items that the crate's root defines, and `*` for all modules that are not listed.
+const LAYERS: &[(&str, &[&str])] = &[
+    (
+        "coterie",
+        &[
+            "simulation",
+            "main",
+            "lib",
+            "embed",
+            "running",
+            "http",
+            "config tier",
+        ],
+    ),
+    ("server", &["api", "lib *"]),
+    ("commands", &["import", "lib *"]),
+    (
+        "feeds",
+        &["regions", "redis_replication", "staged_copy", "changes"],
+    ),
+    ("executor", EXECUTOR),
+    (
+        "replication",
+        &[
+            "tasks",
+            "eventual",
+            "linearizable",
+            "streams",
+            "commit",
+            "routes",
+            "peers",
+            "wire",
+            "offload",
+            "lib",
+        ],
+    ),
+    (
+        "cluster",
+        &["doctor", "topology", "membership", "transport"],
+    ),
+    (
+        "engine",
+        &[
+            "backup",
+            "recovery",
+            "changes",
+            "eventual",
+            "linearizable",
+            "checkpoint",
+            "tiering",
+            "memory",
+            "transaction",
+            "notices",
+            "records",
+            "space",
+            "spool",
+            "lib",
+        ],
+    ),
+    ("config", &["tls", "service", "lib *", "acl"]),
+    // Effects carry values, and a value encodes itself as effects.
+    (
+        "store",
+        &[
+            "contents",
+            "prefetch",
+            "eventual",
+            "cold",
+            "locking",
+            "partition",
+            "linearizable",
+            "keyspace",
+            "value effect",
+            "containers",
+            "mode",
+            "access",
+            "byte_string",
+            "lib",
+        ],
+    ),
+    ("disk", &["tier", "wal"]),
+    (
+        "base",
+        &[
+            "version",
+            "cluster_version",
+            "redis_version",
+            "audit",
+            "compaction",
+            "events",
+            "databases",
+            "allocator",
+            "offload",
+            "supervision",
+            "wakeups",
+            "strand",
+            "working_memory",
+            "lock",
+            "clock",
+            "histogram",
+            "long_double",
+            "simd",
+            "text",
+            "system",
+            "test_hooks",
+            "lib",
+        ],
+    ),
+];
+
+/// A stage lies above the ones before it, so it can't call the next one. Only the pipeline does.
+const EXECUTOR: &[&str] = &[
+    "pipeline",
+    "blocking",
+    "retry",
+    // The stages, from the last to the first.
+    "distributed",
+    "scatter",
+    "commit",
+    "forward",
+    "local",
+    "cold",
+    "offload",
+    "waiting",
+    "conditions",
+    "readiness",
+    "routing",
+    "admission",
+    // What they share.
+    "statistics",
+    "upgrade",
+    "catalog",
+    "consensus",
     "working_memory",
-    "lock",
-    "clock",
-    "histogram",
-    "long_double",
-    "simd",
-    "text",
-    "system",
-    "seams",
+    "context batch session call spec table error delay reply",
+    "turns",
+    "digest",
+    // The state of the node.
+    "node",
+    "messaging",
+    "metadata",
+    "feeds",
+    "cluster",
+    "telemetry",
+    "clients",
+    "extensions",
 ];
 
-/// Paths that only these layers may use, although others lie above them.
-const RESERVED: &[(&str, &[&str])] = &[
-    // All other callers go through `executor::execute`.
-    ("executor::attempt", STREAMING),
-    ("executor::commit", STREAMING),
-    ("executor::delay", STREAMING),
-    ("executor::retry", STREAMING),
+/// Files that declare a struct in which the modules above keep their state, as each crate's root does.
+const SHARED_STATE: &[&str] = &[
+    "executor/clients/mod.rs",
+    "executor/clients/outstanding.rs",
+    "replication/peers/peer.rs",
+    "replication/peers/progress.rs",
 ];
-/// The layers that drive requests as a connection does; the simulation and the tests of commands play connections.
-const STREAMING: &[&str] = &["executor", "server", "simulation", "tests"];
 
-/// Returns the paths that follow the name of a crate: one, or those of a list in braces.
-fn paths(code: &str) -> Vec<String> {
+/// The other imports that may run upwards: the start of a file's name, and the start of a path.
+const UPWARDS: &[(&str, &str)] = &[
+    ("executor/", "node::Node"),
+    // The parts and retries of a request begin at the entry point, as new requests do.
+    ("executor/", "pipeline::entry::"),
+    // The signatures of handlers name what they work with.
+    ("executor/spec/mod.rs", "local::transaction::"),
+];
+
+/// Modules of the executor for front ends that stream requests. All others call `execute`.
+const FOR_STREAMING: &[&str] = &["pipeline::attempt", "context", "commit", "delay", "retry"];
+
+/// Returns the paths that follow a prefix, each with the number of its line. Comments have none.
+fn paths_after(prefix: &str, text: &str) -> Vec<(usize, String)> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
-    let (stem, rest) = code.split_at(code.find(|c| !is_name(c)).unwrap_or(code.len()));
-    match rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
-        Some((list, _)) => list
-            .split(',')
-            .map(|name| format!("{stem}{}", name.trim()))
-            .collect(),
-        None => vec![stem.to_owned()],
-    }
-}
-
-fn layer_of(module: &str) -> Option<usize> {
-    let contains = |layer: &str| {
-        let rest = module.strip_prefix(layer);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-    };
-    let fitting = (0..LAYERS.len()).filter(|&index| contains(LAYERS[index]));
-    fitting.max_by_key(|&index| LAYERS[index].len())
-}
-
-/// Returns where each path starts that follows `crate::` or the name of a layered crate, and whether it is the former.
-fn path_starts(text: &str) -> impl Iterator<Item = (usize, bool)> {
-    static LAYERED: LazyLock<Vec<String>> = LazyLock::new(|| {
-        let layered = sources().into_iter().filter(|it| is_layered(it));
-        let folders =
-            layered.filter_map(|it| Some(it.parent()?.file_name()?.to_str()?.replace('-', "_")));
-        folders.map(|it| format!("coterie_{it}")).collect()
-    });
-    text.match_indices("::").filter_map(|(at, colons)| {
-        let is_own = text[..at].ends_with("crate");
-        let has_layers = is_own || LAYERED.iter().any(|it| text[..at].ends_with(it));
-        has_layers.then_some((at + colons.len(), is_own))
-    })
-}
-
-/// What is wrong with the imports of a file, a line each.
-fn wrong_imports(file: &str, module: &str, text: &str) -> Vec<String> {
-    let own =
-        layer_of(module).unwrap_or_else(|| panic!("{file} is in no layer of this test's table"));
-    let mut wrong = Vec::new();
-    for (at, is_own_crate) in path_starts(text) {
-        let line = text[..at].rsplit('\n').next().unwrap_or_default();
-        // Log targets are strings that look like paths.
-        let is_log_target = !is_own_crate && line.matches('"').count() % 2 == 1;
-        // A macro that the crate exports is at its root.
-        let is_macro = ["{plant, select}", "defragment_fields!"]
-            .iter()
-            .any(|it| text[at..].starts_with(it));
-        if line.contains("//") || is_log_target || is_macro {
+    let mut found = Vec::new();
+    for (at, _) in text.match_indices(prefix) {
+        let (before, code) = (&text[..at], &text[at + prefix.len()..]);
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        if line.contains("//") || line.ends_with(is_name) || line.ends_with('"') {
             continue;
         }
-        for path in paths(&text[at..]) {
-            let is_reserved = |(stem, users): &(&str, &[&str])| {
-                path.starts_with(stem) && !users.contains(&LAYERS[own])
-            };
-            // Names that are no module belong to the crate's root, which is above all its modules.
-            let is_above = layer_of(&path).map_or(is_own_crate, |layer| layer < own);
-            if is_above || RESERVED.iter().any(is_reserved) {
-                let number = text[..at].matches('\n').count() + 1;
-                wrong.push(format!("{file}:{number}: {} needs {path}", LAYERS[own]));
-            }
-        }
-    }
-    wrong
-}
-
-fn files(directory: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(directory).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            files(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
-        }
-    }
-}
-
-/// Returns the directories with the sources of the server's crates.
-fn sources() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let crates = fs::read_dir(root.join("crates")).expect("the crates");
-    let crates = crates.map(|entry| entry.expect("an entry").path());
-    let sources = crates.chain([root.to_owned()]).map(|it| it.join("src"));
-    let sources = Vec::from_iter(sources);
-    assert!(sources.len() > 12, "{sources:?}");
-    sources
-}
-
-/// Returns whether a crate has the server's layers and size limits. Data types, indexes and the rules of replication know of neither.
-fn is_layered(source: &Path) -> bool {
-    let manifest = fs::read_to_string(source.with_file_name("Cargo.toml")).expect("a manifest");
-    let is_named = |name: &str| manifest.contains(&format!("name = \"coterie-{name}\""));
-    // These take only such things as locks, working memory and number formats from the base.
-    let is_plain = [
-        "arrays",
-        "json",
-        "order",
-        "search",
-        "series",
-        "types",
-        "vector-sets",
-    ]
-    .into_iter()
-    .any(is_named);
-    (manifest.contains("coterie-base.workspace") && !is_plain) || is_named("base")
-}
-
-/// Returns the path and text of each file below a directory.
-fn texts(source: &Path) -> impl Iterator<Item = (PathBuf, String)> + use<> {
-    let mut found = Vec::new();
-    files(source, &mut found);
-    found.into_iter().map(|path| {
-        let text = fs::read_to_string(&path).expect("text");
-        (path, text)
-    })
-}
-
-#[test]
-fn crates_are_small_and_their_tests_have_the_small_limits() {
-    for source in sources() {
-        let all = String::from_iter(texts(&source).map(|(_, text)| text));
-        let lines = all.lines().count();
-        assert!(lines <= 50_000, "{source:?} has {lines} lines: split it");
-        let lib = fs::read_to_string(source.join("lib.rs")).expect("a library");
-        assert_eq!(
-            lib.contains("::unit_tests!();"),
-            all.contains("#[test]") && is_layered(&source),
-            "{source:?}"
+        let (stem, rest) = code.split_at(code.find(|c| !is_name(c)).unwrap_or(code.len()));
+        let list = rest.strip_prefix('{').and_then(|it| it.split_once('}'));
+        let names = list.map_or("", |it| it.0.trim().trim_end_matches(','));
+        let number = before.matches('\n').count() + 1;
+        found.extend(
+            names
+                .split(',')
+                .map(|it| (number, format!("{stem}{}", it.trim()))),
         );
     }
+    found
 }
 
-/// Code that asks for a command's name decides something that the command's description does not say.
-#[test]
-fn nothing_is_decided_by_the_name_of_a_command() {
-    let asks = [
-        "matchspec.name",
-        "matchcommand.spec.name",
-        "matches!(spec.name",
-        "matches!(command.spec.name",
-        "spec.name==",
-        "spec.name!=",
-        "==spec.name",
-        "contains(&spec.name)",
-        "spec.name.starts_with(\"",
-    ];
-    // Permissions are about names: those of Redis' own commands, one that client libraries always send, and the console's.
-    let may_ask = [
-        "tests.rs",
-        "acl/known.rs",
-        "admission/access.rs",
-        "admission/metadata.rs",
-        "api/console.rs",
-    ];
-    for (path, text) in sources().iter().flat_map(|source| texts(source)) {
-        let text: String = text.split_whitespace().collect();
-        let asked = asks.iter().find(|asked| text.contains(*asked));
-        let is_allowed = may_ask.iter().any(|file| path.ends_with(file));
-        assert!(asked.is_none() || is_allowed, "{path:?}: {asked:?}");
+struct Crate {
+    name: &'static str,
+    layers: &'static [&'static str],
+    modules: Vec<String>,
+    /// The paths of the items that its root imports from its modules.
+    exports: Vec<String>,
+}
+
+impl Crate {
+    fn read(name: &'static str) -> Crate {
+        let layers = LAYERS.iter().find(|it| it.0 == name).expect("its layers").1;
+        let source = sources()
+            .into_iter()
+            .find(|it| name_of(it) == name)
+            .expect("its source");
+        let entries = fs::read_dir(&source)
+            .expect("a directory")
+            .map(|it| it.expect("an entry").path());
+        let modules =
+            Vec::from_iter(entries.filter_map(|it| Some(it.file_stem()?.to_str()?.to_owned())));
+        let root = fs::read_to_string(source.join("lib.rs")).expect("a library");
+        let imports = paths_after("use ", &root).into_iter().map(|it| it.1);
+        let exports = imports
+            .filter(|it| modules.iter().any(|module| module == first_of(it)))
+            .collect();
+        Crate {
+            name,
+            layers,
+            modules,
+            exports,
+        }
     }
-}
 
-/// `tests/run macos` finds every such call that does not compile there, but not the paths, nor a sync that is too weak.
-#[test]
-fn only_the_system_layer_knows_the_operating_system() {
-    let signs = [
-        "target_os",
-        "os::linux",
-        "io_uring::",
-        "\"/proc/",
-        "\"/sys/",
-        "fs::fsync",
-        "fdatasync(",
-    ];
-    let ctl = Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/ctl/src");
-    for (path, text) in sources().iter().chain([&ctl]).flat_map(|it| texts(it)) {
-        let is_exempt = path.iter().any(|it| it == "system" || it == "tests");
+    fn layer_of(&self, module: &str) -> usize {
+        let position = |module| {
+            self.layers
+                .iter()
+                .position(|it| it.split(' ').any(|it| it == module))
+        };
+        let layer = position(module).or_else(|| position("*"));
+        layer.unwrap_or_else(|| panic!("{module} is in no layer of {}", self.name))
+    }
+
+    /// Returns the path at which an item of the root is defined.
+    fn resolve(&self, path: String) -> String {
+        let first = first_of(&path);
+        if self.modules.iter().any(|it| it == first) {
+            return path;
+        }
+        let export = self
+            .exports
+            .iter()
+            .find(|it| it.rsplit("::").next() == Some(first));
+        export.cloned().unwrap_or(format!("lib::{path}"))
+    }
+
+    /// Returns the imports of a file that run upwards, a line each. The file is named from the crate's `src/`.
+    fn upward_imports(&self, file: &str, text: &str) -> Vec<String> {
+        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+        let (own, file) = (
+            module.split('/').next().unwrap_or_default(),
+            format!("{}/{file}", self.name),
+        );
+        if own == "lib" || module.contains("tests") || SHARED_STATE.contains(&&*file) {
+            return Vec::new();
+        }
         let code = text
             .split("#[cfg(test)]\nmod tests {")
             .next()
             .unwrap_or_default();
-        let sign = signs.iter().find(|sign| code.contains(*sign));
-        assert!(sign.is_none() || is_exempt, "{path:?}: {sign:?}");
+        let to_root = "super::".repeat(module.split('/').count());
+        let is_allowed = |path: &str| {
+            UPWARDS
+                .iter()
+                .any(|it| file.starts_with(it.0) && path.starts_with(it.1))
+        };
+        (["crate::", &to_root].into_iter())
+            .flat_map(|prefix| paths_after(prefix, code))
+            .map(|(line, path)| (line, self.resolve(path)))
+            .filter(|(_, path)| {
+                self.layer_of(first_of(path)) < self.layer_of(own) && !is_allowed(path)
+            })
+            .map(|(line, path)| format!("{file}:{line}: {own} needs {path}"))
+            .collect()
     }
+}
+
+fn first_of(path: &str) -> &str {
+    path.split("::").next().unwrap_or_default()
+}
+
+/// Returns the name of the crate that has these sources, without its prefix.
+fn name_of(source: &Path) -> &str {
+    let folder = source.parent().expect("a crate");
+    match folder == Path::new(env!("CARGO_MANIFEST_DIR")) {
+        true => "coterie",
+        false => folder
+            .file_name()
+            .and_then(|it| it.to_str())
+            .expect("a name"),
+    }
+}
+
+/// Returns the name of each file from its crate's `src/`, and its text.
+fn files_of(source: &Path) -> impl Iterator<Item = (String, String)> {
+    texts(source).map(move |(path, text)| {
+        (
+            path.strip_prefix(source)
+                .expect("below src")
+                .display()
+                .to_string(),
+            text,
+        )
+    })
+}
+
+fn paths_for_streaming(text: &str) -> Vec<String> {
+    let paths = paths_after("coterie_executor::", text)
+        .into_iter()
+        .map(|it| it.1);
+    paths
+        .filter(|path| FOR_STREAMING.iter().any(|it| path.starts_with(it)))
+        .collect()
 }
 
 #[test]
 fn imports_run_downwards() {
     let mut wrong = Vec::new();
-    for source in sources().into_iter().filter(|it| is_layered(it)) {
-        for (path, text) in texts(&source) {
-            let file = path.strip_prefix(&source).expect("below src").display();
-            let file = file.to_string();
-            let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
-            if module != "lib" {
-                let (name, module) = (path.display().to_string(), module.replace('/', "::"));
-                wrong.extend(wrong_imports(&name, &module, &text));
-            }
-        }
+    for source in sources() {
+        let Some((name, _)) = LAYERS.iter().find(|it| it.0 == name_of(&source)) else {
+            continue;
+        };
+        let layered = Crate::read(name);
+        wrong.extend(
+            files_of(&source).flat_map(|(file, text)| layered.upward_imports(&file, &text)),
+        );
     }
-    assert!(
-        wrong.is_empty(),
-        "imports that cross a boundary:\n{}",
-        wrong.join("\n")
-    );
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
 #[test]
-fn an_import_that_points_upwards_is_named() {
-    let text = "use crate::wal::Log;\nuse crate::commands::table; // crate::node\n/// [`crate::node::Node`]\nuse crate::Node;";
+fn only_connections_bypass_the_entry_point_of_the_executor() {
+    for source in sources() {
+        for (file, text) in files_of(&source) {
+            // The simulation and the tests of commands play connections.
+            let may_stream = name_of(&source) == "server" && !file.starts_with("api/")
+                || file.starts_with("simulation/")
+                || file.starts_with("tests/");
+            let paths = paths_for_streaming(&text);
+            assert!(may_stream || paths.is_empty(), "{file}: {paths:?}");
+        }
+    }
+}
+
+#[test]
+fn an_import_that_runs_upwards_is_named() {
+    let text = "use crate::session::Session;\n\
+        use crate::{\n    Call,\n    Walked,\n};\n\
+        /// [`crate::forward`]\n\
+        use super::super::local::run_data;\n\
+        use crate::{execute, pipeline::attempt};";
     let expected = [
-        "a.rs:2: store needs commands::table",
-        "a.rs:4: store needs Node",
+        "executor/routing/a.rs:2: routing needs commit::walked::Walked",
+        "executor/routing/a.rs:8: routing needs pipeline::attempt",
+        "executor/routing/a.rs:7: routing needs local::run_data",
     ];
-    assert_eq!(wrong_imports("a.rs", "store::table", text), expected);
+    assert_eq!(
+        Crate::read("executor").upward_imports("routing/a.rs", text),
+        expected
+    );
 }
 
 #[test]
 fn a_front_end_that_bypasses_the_entry_point_is_named() {
-    let text = "use crate::executor::{\n    execute,\n    retry,\n};";
-    assert_eq!(
-        wrong_imports("a.rs", "http", text),
-        ["a.rs:1: http needs executor::retry"]
-    );
-    assert!(wrong_imports("a.rs", "server", text).is_empty());
-}
-
-#[test]
-fn imports_from_other_crates_follow_the_same_rules() {
-    let text = "use coterie_executor::executor::{execute, retry};\n\
-        use coterie_server::api;\n\
-        use coterie_protocol::api;\n\
-        use coterie_base::{clock, plant};\n\
-        const TARGET: &str = \"coterie_server::api\";";
-    let expected = [
-        "a.rs:1: commands needs executor::retry",
-        "a.rs:2: commands needs api",
-    ];
-    assert_eq!(wrong_imports("a.rs", "commands", text), expected);
+    let text = "use coterie_executor::{\n    execute,\n    retry,\n};";
+    assert_eq!(paths_for_streaming(text), ["retry"]);
 }

@@ -5,3 +5,4 @@
 mod embedded;
 mod layers;
 mod packing;
+mod sources;
