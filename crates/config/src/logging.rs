@@ -16,7 +16,7 @@ use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::registry::Registry;
 use tracing_subscriber::reload;
 
-use crate::log_targets::with_present_names;
+use crate::log_targets::with_cluster_modules;
 use crate::{Config, LogFormat, LogLevel};
 
 /// Reason why logging can't be set up.
@@ -156,7 +156,7 @@ pub fn check_file(config: &Config) -> Result<(), LoggingError> {
 /// Returns the filter that the process starts with.
 pub fn filter(config: &Config) -> Result<EnvFilter, LoggingError> {
     Ok(match config.origin.log_filter.as_deref() {
-        Some(filter) => EnvFilter::try_new(with_present_names(filter))?,
+        Some(filter) => EnvFilter::try_new(with_cluster_modules(filter))?,
         None => EnvFilter::new(directives(config.loglevel)),
     })
 }
