@@ -1,4 +1,4 @@
-//! Texts made from the table: `--help`, `--version` and the example file.
+//! Texts made from the table: `--help`, `--version` and `--print-default-config`.
 
 use crate::kind::Kind;
 use crate::parameter::{self, Change, Parameter};
@@ -55,14 +55,13 @@ pub(crate) fn help() -> String {
     text
 }
 
-/// Returns the text of the example file.
+/// Returns the text of `--print-default-config`.
 pub(crate) fn text() -> String {
     let mut text = String::from(
         "# Settings of a Coterie server, with their defaults.\n\
          #\n\
-         # Start the server with `coterie --config coterie.toml`. Environment variables (COTERIE_TCP_BACKLOG)\n\
-         # and flags (--tcp-backlog) override this file. A setting that is left out has its default.\n\
-         # `coterie --print-default-config` prints this file.\n",
+         # Copy only those that you change, so that the others follow the defaults of later versions.\n\
+         # Environment variables (COTERIE_TCP_BACKLOG) and flags (--tcp-backlog) override a file.\n",
     );
     for_each_group(|group, parameters| {
         let rule = "#".repeat(8);

@@ -3,13 +3,21 @@
 use super::*;
 
 #[test]
-fn the_example_file_is_up_to_date_and_holds_the_defaults() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../coterie.toml");
-    let example = std::fs::read_to_string(&path).unwrap();
-    assert!(
-        example == Config::example(),
-        "coterie.toml is out of date: run tests/run reference"
-    );
+fn the_file_to_start_from_sets_nothing_and_shows_no_default() {
+    let file = include_str!("../../../../coterie.toml");
+    assert!(file.lines().all(|it| it.is_empty() || it.starts_with('#')));
+    let is_setting = |line: &&str| line.starts_with(char::is_alphabetic);
+    let lines = file.lines().filter_map(|it| it.strip_prefix('#'));
+    let settings = Vec::from_iter(lines.filter(is_setting));
+    assert!(settings.len() > 10);
+    for setting in settings {
+        assert_ne!(from_file(setting).unwrap(), Config::default(), "{setting}");
+    }
+}
+
+#[test]
+fn the_printed_file_holds_the_defaults() {
+    let example = Config::example();
     assert_eq!(from_file(&example).unwrap(), Config::default());
     assert!(!from_file(&example).unwrap().disables_cluster());
     let example = example.replace("# cluster-enabled = ", "cluster-enabled = ");
