@@ -274,7 +274,7 @@ fn only_one_site_can_change_users_during_a_cut() {
     });
 }
 
-/// The rows of the guide's table: what both sites had, what each does while they are apart, and what both have afterwards.
+/// The guide's rules and examples: what both sites had, what each does while they are apart, and what both have afterwards.
 #[rustfmt::skip]
 const MERGES: &[[&str; 5]] = &[
     ["SET s 0", "SET s east", "SET s west", "GET s", "west"],
