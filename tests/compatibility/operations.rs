@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 use coterie_harness::pages::blocks;
 use coterie_harness::{DEADLINE, Program, built, free_port};
 
-const PAGES: [&str; 5] = [
+const PAGES: [&str; 6] = [
     include_str!("../../docs/guides/troubleshooting.md"),
     include_str!("../../docs/guides/operations.md"),
     include_str!("../../docs/guides/backup.md"),
-    include_str!("../../docs/guides/import-export.md"),
+    include_str!("../../docs/guides/migration.md"),
+    include_str!("../../docs/guides/back-to-redis.md"),
     include_str!("../../docs/guides/recovery.md"),
 ];
 
@@ -196,7 +197,8 @@ fn export_and_import(shell: &Shell, line: &str) {
     };
     let _single = elsewhere.start(&format!("{line} --import-at-start no"), "imported");
     elsewhere.run_until("redis-cli -p 7001 DBSIZE", |output| output.stdout == b"0\n");
-    let import = elsewhere.run(block("Import into a running server"));
+    let import = block("From files").lines().last().expect("the import");
+    let import = elsewhere.run(&import.replace("7002", "7001"));
     assert!(import.status.success(), "{import:?}");
     assert_eq!(
         elsewhere.run("redis-cli -p 7001 GET key").stdout,

@@ -1,4 +1,4 @@
-//! Runs the `redis-cli` sessions of all pages, and the replay of an AOF that `docs/guides/import-export.md` describes.
+//! Runs the `redis-cli` sessions of all pages, and the replay of an AOF that `docs/guides/migration.md` describes.
 
 use std::fs;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! The drill "move in from Redis and back": runs the commands of `docs/guides/migration.md`, from its top to its end.
+//! The drill "move in from Redis and back": runs the commands of `docs/guides/migration.md` and then of
+//! `docs/guides/back-to-redis.md`, each from its top to its end.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +9,10 @@ use coterie_harness::{Cluster, DEADLINE, Options, Program, Server, wait_until};
 
 use super::specimen::{assert_same, filled, options, run};
 
-const GUIDE: &str = include_str!("../../../docs/guides/migration.md");
+const GUIDE: &str = concat!(
+    include_str!("../../../docs/guides/migration.md"),
+    include_str!("../../../docs/guides/back-to-redis.md"),
+);
 
 fn redis(program: Program, is_newer: bool) -> Server {
     filled(
