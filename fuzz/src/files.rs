@@ -1,6 +1,6 @@
 //! Targets for the files of a data directory: segments of the log, and checkpoints.
 //!
-//! Checksums are made right by the formats in `wal/record.rs` and `wal/checkpoint/mod.rs`.
+//! Checksums are made right by the formats in `crates/disk/src/wal/record.rs` and `crates/disk/src/wal/checkpoint/mod.rs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

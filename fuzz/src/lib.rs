@@ -1,4 +1,4 @@
-//! Fuzz targets, for `cargo fuzz` and for tests on stable Rust; see `docs/internals/fuzzing.md`.
+//! Fuzz targets, for `cargo fuzz` and for tests on stable Rust; see `fuzz/README.md`.
 
 mod commands;
 mod contents;

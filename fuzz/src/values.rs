@@ -63,7 +63,7 @@ fn run(input: &[u8]) -> bool {
     read_file(Arc::new(OneFile(file)), FILE).expect("the file is listed") > 0
 }
 
-/// Encodes records from their kinds and payloads, as `tier/record.rs` describes.
+/// Encodes records from their kinds and payloads, as `crates/disk/src/tier/record.rs` describes.
 fn file(records: &[(usize, &[u8])]) -> Vec<u8> {
     let (mut file, key) = (Vec::new(), b"key");
     for (kind, payload) in records {

@@ -1,5 +1,5 @@
 //! A cluster of production nodes over a simulated network, clock and disk, replayed by seed. See
-//! `docs/internals/simulation.md`.
+//! `src/simulation/README.md`.
 //!
 //! | module | its one job |
 //! | --- | --- |

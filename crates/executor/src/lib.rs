@@ -2,7 +2,7 @@
 //!
 //! It must not know of sockets of clients, or of any command but through its `CommandSpec`.
 //!
-//! Executes requests, whichever front end they come from. `docs/internals/requests.md` explains the stages.
+//! Executes requests, whichever front end they come from. `crates/executor/README.md` explains the stages.
 //!
 //! One loop ([`pipeline`]) makes an [attempt] at each request, until one has to wait. [`execute`] repeats that after each
 //! wait ([`retry`]), and then waits for the [`commit`]. Front ends that stream requests call the loop and wait themselves, so

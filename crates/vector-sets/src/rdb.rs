@@ -1,4 +1,4 @@
-//! Redis' encoding of a set, which `docs/internals/vector-sets.md` lays out.
+//! Redis' encoding of a set, which `crates/vector-sets/README.md` lays out.
 
 use std::collections::HashMap;
 use std::sync::Arc;

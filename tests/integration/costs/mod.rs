@@ -1,4 +1,4 @@
-//! The cost sweep: every data command must cost as much as its job. `docs/internals/costs.md` is the manual.
+//! The cost sweep: every data command must cost as much as its job. `tools/sweep/README.md` is the manual.
 
 mod cache;
 mod coverage;

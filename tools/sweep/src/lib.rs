@@ -1,4 +1,4 @@
-//! The examples of the cost sweep, read from `examples.txt`. `docs/internals/costs.md` is the manual.
+//! The examples of the cost sweep, read from `examples.txt`. `tools/sweep/README.md` is the manual.
 
 mod template;
 

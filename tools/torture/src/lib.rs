@@ -1,7 +1,7 @@
 //! Runs real servers under load and faults, and checks what their clients were told.
 //!
 //! A [run](run::run) consists of rounds. In each, clients (`load`) work while the `cluster` suffers one of the `faults`
-//! and recovers; then their [`history`] is [checked](check). `docs/internals/testing.md` is the manual.
+//! and recovers; then their [`history`] is [checked](check). `tests/README.md` is the manual.
 
 mod additions;
 pub mod check;

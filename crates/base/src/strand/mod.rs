@@ -1,7 +1,7 @@
 //! Strands: sets of tasks that run one at a time, on whichever thread saves a context switch.
 //!
 //! A strand has a *home* thread, which serves no clients. Its tasks use the timers and the blocking pool of that thread's runtime
-//! wherever they run, so they can always go on there. `docs/internals/threads.md` describes the strands of a node.
+//! wherever they run, so they can always go on there. `crates/server/docs/threads.md` describes the strands of a node.
 
 mod placement;
 mod socket;

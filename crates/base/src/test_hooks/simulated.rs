@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::{FastPath, TcpStream};
 
-/// A way to break a rule of `docs/internals/leaders.md`.
+/// A way to break a rule of `crates/consensus/README.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InjectedBug {
     /// R1: a follower changes its copy by itself.

@@ -1,4 +1,4 @@
-//! `COTERIE.REGION` and `COTERIE.WAITREGION`: their arguments and replies. `regions/control/` does the work.
+//! `COTERIE.REGION` and `COTERIE.WAITREGION`: their arguments and replies. `crates/feeds/src/regions/control/` does the work.
 
 mod metadata;
 mod status;

@@ -1,4 +1,4 @@
-//! Subscriptions on a single server. `simulation/tests/subscriptions.rs` has those in a cluster.
+//! Subscriptions on a single server. `src/simulation/tests/subscriptions.rs` has those in a cluster.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Lets the time of partitions pass, and sets it back after a clock was ahead. `store/partition/time.rs` has the rule.
+//! Lets the time of partitions pass, and sets it back after a clock was ahead. `crates/store/src/partition/time.rs` has the rule.
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,4 +1,4 @@
-//! The requests of a connection that go to one leader in one message. `executor/forward/batching.rs` fills and sends it.
+//! The requests of a connection that go to one leader in one message. `forward/batching.rs` fills and sends it.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Distributed transactions: requests that are atomic across partitions with different leaders, by two-phase commit.
 //!
-//! `docs/internals/transactions.md` has the rules X1 to X14. The client's node runs a [`transaction`] as its [`coordinator`],
+//! `crates/executor/docs/transactions.md` has the rules X1 to X14. The client's node runs a [`transaction`] as its [`coordinator`],
 //! and the leader of each partition is a [`participant`].
 
 mod blocking;

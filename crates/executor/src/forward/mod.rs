@@ -1,5 +1,5 @@
-//! Sends requests to the nodes that execute them. There, `running/cluster/handler.rs` passes them to
-//! `server/forwarded/`. Most go in [batches](batching). For the others, [`linearizable`] and [`eventual`] wait for the
+//! Sends requests to the nodes that execute them. There, `src/running/cluster/handler.rs` passes them to
+//! `crates/server/src/forwarded/`. Most go in [batches](batching). For the others, [`linearizable`] and [`eventual`] wait for the
 //! reply, by the kind of database.
 
 pub(crate) mod batch_replies;

@@ -1,6 +1,6 @@
 //! Stores a value that all nodes agree on: in the cluster's metadata, or in a file while the node has always been alone.
 //!
-//! A feature declares an [`AgreedValue`], adds it to the list in `commands/agreement.rs`, and changes it with
+//! A feature declares an [`AgreedValue`], adds it to the list in `crates/commands/src/agreement.rs`, and changes it with
 //! `consensus::change`. The functions that use the file block on the disk.
 
 use std::fs;

@@ -1,7 +1,7 @@
 //! Whether a node can trust its users, functions and index definitions, or may have missed a change.
 //!
-//! While it holds a lease, no change is acknowledged without it. `running/cluster/metadata_lease.rs` renews the lease, and
-//! `executor/admission/metadata.rs` decides what is served without one.
+//! While it holds a lease, no change is acknowledged without it. `src/running/cluster/metadata_lease.rs` renews the lease, and
+//! `admission/metadata.rs` decides what is served without one.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};

@@ -1,4 +1,4 @@
-//! Answers reads at a follower. `docs/internals/follower-reads.md` has the rules F1 to F7.
+//! Answers reads at a follower. `crates/replication/docs/follower-reads.md` has the rules F1 to F7.
 
 use std::sync::Arc;
 

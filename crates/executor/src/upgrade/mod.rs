@@ -1,6 +1,6 @@
 //! Finalizes an upgrade in two phases: all members give up going back, and then they agree on the new cluster version.
 //!
-//! `docs/internals/upgrades.md` explains the rules.
+//! `crates/executor/docs/upgrades.md` explains the rules.
 
 mod member;
 mod rule;

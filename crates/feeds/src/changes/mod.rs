@@ -1,4 +1,4 @@
-//! The change feed: committed changes in order, from a cursor that any node can resume. `docs/internals/changes.md` has
+//! The change feed: committed changes in order, from a cursor that any node can resume. `crates/feeds/docs/changes.md` has
 //! its rules.
 
 mod backfill;

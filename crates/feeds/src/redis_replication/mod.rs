@@ -1,6 +1,6 @@
 //! Redis' replication protocol: a node as the replica of a Redis server, and as the master of Redis replicas.
 //!
-//! The commands that start them are in `commands/replicaof/` and `commands/psync/`.
+//! The commands that start them are in `crates/commands/src/replicaof/` and `crates/commands/src/psync/`.
 
 pub mod definitions;
 pub mod inbound;

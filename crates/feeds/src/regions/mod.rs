@@ -1,4 +1,4 @@
-//! A standby cluster follows a primary in another region. `docs/internals/regions.md` has the rules.
+//! A standby cluster follows a primary in another region. `crates/feeds/docs/regions.md` has the rules.
 
 pub mod apply;
 pub mod control;

@@ -16,7 +16,7 @@
 //! | filling ends, tag 4 | partition `u16`, term `u64`, end `u64` |
 //! | databases change over, tag 5 | end `u64` (0 for a copy that is filled), version `u64`, partition `u16`, body as `u32` and bytes |
 //!
-//! A change or start of partition 65,535 is one of a group. Its effects or body are sections: see `engine/sections.rs`.
+//! A change or start of partition 65,535 is one of a group. Its effects or body are sections: see `crates/engine/src/records/sections.rs`.
 //!
 //! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, promised term `u64`,
 //! whether the copy is in step `u8`.

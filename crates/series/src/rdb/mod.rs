@@ -1,4 +1,4 @@
-//! A series as Redis' module saves it. `docs/internals/series.md` lists the fields.
+//! A series as Redis' module saves it. `crates/series/README.md` lists the fields.
 
 mod read;
 mod write;

@@ -1,4 +1,4 @@
-//! The API port: data over HTTP/1.1, HTTP/2 and gRPC. `docs/internals/api.md` follows a request through it.
+//! The API port: data over HTTP/1.1, HTTP/2 and gRPC. `crates/server/docs/api.md` follows a request through it.
 //!
 //! Its connections run on the workers, and each request becomes ordinary commands of its ACL user.
 

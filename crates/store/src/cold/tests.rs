@@ -1,4 +1,4 @@
-//! Particular cases of cold values. Random histories are in `merge_tests/cold.rs`.
+//! Particular cases of cold values. Random histories are in `eventual/tests/cold.rs`.
 
 use std::sync::Arc;
 

@@ -30,7 +30,7 @@
 //! | 22 | `Sketch` | base, key, value |
 //! | 23 | `FieldUntil` | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
-//! | 25 | `BlockSet` | kind byte, key, block (`store/blocks/view.rs`, `element_block.rs`) |
+//! | 25 | `BlockSet` | kind byte, key, block (`value/blocks/view.rs`, `element_block.rs`) |
 //! | 25 | `Copy` | 0, key, and as one string the other key's database (2 bytes) and the other key |
 //! | 26 | `RangeDelete` | kind byte, key, first, last |
 //! | 27 | states the [time](super::Timing) of all effects; only at the start | time (8 bytes) |

@@ -132,7 +132,7 @@ impl Kind {
 
 /// A state change. Times are absolute Unix milliseconds.
 ///
-/// `docs/internals/development.md` lists the places that a new kind of change concerns.
+/// `CONTRIBUTING.md` lists the places that a new kind of change concerns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect<'a> {
     /// The key holds exactly this string and this expiry, whatever it held before.
@@ -362,7 +362,7 @@ pub enum Effect<'a> {
     },
     /// Identifies the operation that made the preceding effects of its record, so that it is not executed again.
     /// Changes no key. Only in ordered partitions; ignored in logs of earlier versions where replicas merge.
-    /// With a reserved origin, it stores the state of a distributed transaction instead (`store/intents.rs`).
+    /// With a reserved origin, it stores the state of a distributed transaction instead (`linearizable/intents/mod.rs`).
     Operation {
         /// Key of the operation; the first if it has several.
         key: &'a [u8],

@@ -167,7 +167,7 @@ impl Regions {
         Ok(snapshot)
     }
 
-    /// Takes the steps of `regions/control/` for a switchover or a promotion, and prepares the old primary to follow.
+    /// Takes the steps of `crates/feeds/src/regions/control/` for a switchover or a promotion, and prepares the old primary to follow.
     fn change_roles(&mut self, snapshot: &Mirror, is_planned: bool) -> Result<(), String> {
         if is_planned {
             self.seal(Role::Sealed)?;

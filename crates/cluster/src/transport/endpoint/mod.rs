@@ -1,4 +1,4 @@
-//! Typed calls between nodes. `docs/internals/calls.md` tells how to add one.
+//! Typed calls between nodes. `crates/cluster/docs/calls.md` tells how to add one.
 
 mod registry;
 pub mod released;

@@ -1,4 +1,4 @@
-//! A node as the master of Redis replicas: it sends them a snapshot, and then the changes of all leaders. See `docs/internals/feeds.md`.
+//! A node as the master of Redis replicas: it sends them a snapshot, and then the changes of all leaders. See `crates/feeds/docs/redis-replicas.md`.
 
 mod barrier;
 mod copy;

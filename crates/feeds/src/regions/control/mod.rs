@@ -1,4 +1,4 @@
-//! Links two regions and changes their roles. `docs/internals/regions.md` has the rules.
+//! Links two regions and changes their roles. `crates/feeds/docs/regions.md` has the rules.
 //!
 //! [`transitions`](coterie_executor::feeds::region::transitions) decides and [`storage`] records. An operator's [`operations`] and each node's [`upkeep`] send
 //! [`message`]s to the [`peer`], which has [`answer`] respond to them.

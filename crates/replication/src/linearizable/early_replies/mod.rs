@@ -1,6 +1,6 @@
 //! Answers a forwarded write in one round trip, by sending its reply in the log stream of its origin.
 //!
-//! `docs/internals/early-replies.md` has the rules E1 to E5. Integers are little-endian:
+//! `crates/replication/docs/early-replies.md` has the rules E1 to E5. Integers are little-endian:
 //!
 //! | part | content |
 //! | --- | --- |

@@ -21,7 +21,7 @@
 //!
 //! With the flags `MODULE`, the pointer leads to a module value.
 //!
-//! With the flags `STUB`, the value is cold. In its place are 16 bytes that locate it, or a pointer to more (`cold/stub.rs`).
+//! With the flags `STUB`, the value is cold. In its place are 16 bytes that locate it, or a pointer to more (`value/stub.rs`).
 //!
 //! A 16-byte key with a 32-byte value takes 63 bytes: one 64-byte size class. A separate pointer for key
 //! and value, or fixed fields for what most keys don't have, would cost a third more memory (measured:

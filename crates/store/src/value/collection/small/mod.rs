@@ -5,7 +5,7 @@
 //!
 //! | bytes | field |
 //! | --- | --- |
-//! | 1 | kind, with the flags [`HAS_TEXT`], [`EXPIRES`] and [`WIDE`]. The rest of a list is one block: see `blocks/inline.rs` |
+//! | 1 | kind, with the flags [`HAS_TEXT`], [`EXPIRES`] and [`WIDE`]. The rest of a list is one block: see `value/blocks/inline.rs` |
 //! | 3 | the [`Extent`]: length of the longest element or value so far, and in 10 bits the highest number of elements |
 //! | 2 | number of elements |
 //! | … | the elements: [`Records`] |
