@@ -17,8 +17,8 @@ const INTRODUCTION: &str = "\
 # Benchmarks
 
 This command measured the figures in one run and wrote this page, except for the last sections, which name their own.
-[Performance](../internals/performance.md) explains how to repeat it, and lists further cases.
-See also the [known slow paths](costs.md#known-slow-paths).
+In the repository, `tools/bench/README.md` explains how to repeat it, and lists further cases.
+See also the [known slow paths](limits.md#known-slow-paths).
 ";
 const METHOD: &str = "\
 ## Method
