@@ -2,10 +2,10 @@
 //! `tests/compatibility/pages.rs` runs their commands.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use coterie_harness::pages::{blocks, files, pages, text};
+use coterie_harness::pages::{blocks, pages, sources, text};
 use coterie_harness::repository;
 
 /// A page without its blocks of code.
@@ -123,10 +123,10 @@ fn links_lead_somewhere() {
 }
 
 #[test]
-fn the_index_lists_every_page() {
+fn the_contents_list_every_page() {
     let docs = repository().join("docs");
-    let index = text(&docs.join("README.md"));
-    for page in pages().iter().filter(|page| !page.ends_with("README.md")) {
+    let index = text(&docs.join("SUMMARY.md"));
+    for page in pages().iter().filter(|page| !page.ends_with("SUMMARY.md")) {
         if let Ok(name) = page.strip_prefix(&docs) {
             let link = format!("]({})", name.display());
             assert!(index.contains(&link), "{}", name.display());
@@ -136,19 +136,22 @@ fn the_index_lists_every_page() {
 
 #[test]
 fn pages_that_the_source_names_exist() {
-    let readme = repository().join("README.md");
-    let folders =
-        ".ci client crates examples fuzz/src packaging protocol scenarios src tests tools";
+    let is_page = |word: &str| {
+        let has_folder =
+            ["docs/", "crates/", "src/", "tests/", "tools/"].map(|it| word.starts_with(it));
+        has_folder.contains(&true) && word.contains(".md")
+    };
     let mut seen = 0;
-    for file in folders.split(' ').flat_map(files) {
+    for file in sources().filter(|it| it.extension().is_none_or(|it| it != "md")) {
         // Binary files name no pages.
         let source = fs::read_to_string(&file).unwrap_or_default();
-        let lines = source.lines().filter(|line| line.contains("docs/"));
+        let lines = source.lines().filter(|line| line.contains(".md"));
         let ends_path = |c: char| !c.is_alphanumeric() && !"/.#-_".contains(c);
         for word in lines.flat_map(|line| line.split(ends_path)) {
             let link = word.trim_matches(['.', '/']);
-            if link.starts_with("docs/") && link.contains(".md") {
-                assert!(resolves(&readme, link), "{}: {link}", file.display());
+            if is_page(link) {
+                let exists = bases(&file).any(|base| resolves(&base.join("README.md"), link));
+                assert!(exists, "{}: {link}", file.display());
                 seen += 1;
             }
         }
@@ -156,15 +159,17 @@ fn pages_that_the_source_names_exist() {
     assert!(seen > 10, "{seen} mentions");
 }
 
-/// Files that a page names are there, from the root, from the `src/` of a crate, or from a crate's main folder.
+/// Returns the folders from which a file may name others: the repository's, those above the file, and their `src/`.
+fn bases(file: &Path) -> impl Iterator<Item = PathBuf> {
+    let folders = file
+        .ancestors()
+        .skip(1)
+        .take_while(|it| it.starts_with(repository()));
+    folders.flat_map(|it| [it.to_owned(), it.join("src")])
+}
+
 #[test]
-fn paths_exist() {
-    let mut bases = vec![repository().to_owned(), repository().join("src")];
-    for entry in fs::read_dir(repository().join("crates")).expect("the crates") {
-        let entry = entry.expect("an entry");
-        let source = entry.path().join("src");
-        bases.extend([source.join(entry.file_name()), source]);
-    }
+fn files_that_pages_name_exist() {
     let mut seen = 0;
     for page in pages() {
         for name in prose(&text(&page)).split('`').skip(1).step_by(2) {
@@ -173,7 +178,7 @@ fn paths_exist() {
                 continue;
             }
             seen += 1;
-            let exists = bases.iter().any(|base| base.join(name).is_file());
+            let exists = bases(&page).any(|base| base.join(name).is_file());
             assert!(exists, "{}: {name}", page.display());
         }
     }

@@ -23,11 +23,19 @@ pub fn files(directory: impl AsRef<Path>) -> Vec<PathBuf> {
     found
 }
 
-/// All pages of the repository.
+/// All files in the folders with source code.
+pub fn sources() -> impl Iterator<Item = PathBuf> {
+    let folders =
+        ".ci client crates examples fuzz/src packaging protocol scenarios src tests tools";
+    folders.split(' ').flat_map(files)
+}
+
+/// All pages of the repository: the manual, and those beside the source.
 pub fn pages() -> Vec<PathBuf> {
-    let mut pages = files("docs");
+    let others = "README ARCHITECTURE CHANGELOG CONTRIBUTING SECURITY fuzz/README".split(' ');
+    let others = others.map(|name| repository().join(name).with_extension("md"));
+    let mut pages = Vec::from_iter(sources().chain(files("docs")).chain(others));
     pages.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
-    pages.extend(["README.md", "ARCHITECTURE.md"].map(|name| repository().join(name)));
     assert!(pages.len() > 10);
     pages
 }
