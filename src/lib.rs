@@ -48,6 +48,7 @@ pub use tier::ValueStore;
 #[doc(hidden)]
 pub use running::restart;
 
+// `src/README.md` explains the console, and how a cluster creates and heals itself.
 mod embed;
 mod http;
 mod running;

@@ -1,4 +1,5 @@
-//! An embedded node without the allocator's statistics, as in a program with its own allocator (see `node::memory`).
+//! An embedded node without the allocator's statistics, as in a program with its own allocator. See
+//! `crates/executor/src/telemetry/memory.rs`.
 
 use std::collections::HashMap;
 

@@ -474,7 +474,7 @@ fn refused(refusal: TierRefusal) -> NodeError {
     std::io::Error::new(std::io::ErrorKind::InvalidInput, refusal).into()
 }
 
-/// Tells of a repair before this start, and drops its note: all copies know by now that they are short (R11).
+/// Reports a repair before this start, and drops its note: all replicas have recorded their possible log loss by now (R11).
 fn settle_repair(engine: &Engine) {
     if engine.log().loss().is_some_and(wal::Loss::includes_synced) {
         tracing::warn!(

@@ -62,7 +62,7 @@ impl Visitor {
     /// Does something at random.
     pub async fn visit(self) {
         if one_in(20) {
-            // Ballast fills segments, and makes copies larger than a piece and than what a start brings.
+            // Ballast fills segments, and makes partitions larger than a snapshot chunk and than what a start record carries.
             let key = format!("{}{}", one_of(&KEYS), random_range(0..3));
             self.ask(&mut self.session(), &["SET", &key, &"x".repeat(20_000)])
                 .await;
@@ -158,7 +158,7 @@ impl Visitor {
         }
     }
 
-    /// Reads the node's own copy of a key.
+    /// Reads a key from the node's own replica.
     pub async fn read_copy(&self, key: &str) -> Value {
         let reply = read_copy(&self.node, RespVersion::Resp3, &request(&["GET", key])).await;
         value_of(key, reply.value())

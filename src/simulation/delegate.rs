@@ -50,11 +50,13 @@ impl Delegate {
         let plane = Arc::new(Plane(replication.clone()));
         let reporter = Arc::new(ToMailbox(mailbox.clone()));
         let participant = Participant::new(own, plane, reporter, topology.clone());
-        let ((topologies, published), (orders, mut linearizable)) =
+        let ((topologies, published), (orders, mut received_orders)) =
             (watch::channel(topology), mpsc::channel(4));
         tokio::spawn(async move {
             let leaders = futures_util::stream::pending();
-            participant.run(published, leaders, &mut linearizable).await;
+            participant
+                .run(published, leaders, &mut received_orders)
+                .await;
         });
         tokio::spawn(report_lost_log(replication.clone(), mailbox.clone()));
         Delegate {

@@ -79,7 +79,7 @@ impl Faults {
         self.kinds.extend([Fault::CacheLoss, Fault::FailedSync]);
     }
 
-    /// A replica has promised a term. The next fault may come at once, since the moments after that are the delicate
+    /// A replica has voted in a term. The next fault may come at once, since the moments after that are the delicate
     /// ones.
     pub fn note_vote(&mut self, now: Ms) {
         if one_in(6) {

@@ -22,8 +22,8 @@ impl Group {
     /// Looks at a machine that has run.
     pub fn check(&mut self, machine: usize, replication: &Replication) -> Result<(), String> {
         let engine = &replication.engine;
-        let copies = Vec::from_iter(engine.store().ids().map(|id| engine.replica_of(id)));
-        let latest = copies
+        let replicas = Vec::from_iter(engine.store().ids().map(|id| engine.replica_of(id)));
+        let latest = replicas
             .iter()
             .map(ReplicaState::position)
             .max()
@@ -33,7 +33,7 @@ impl Group {
         };
         let (replica, is_partial) = (
             &mut self.0[machine],
-            latest.term.is_grouped() && copies.iter().any(is_behind),
+            latest.term.is_grouped() && replicas.iter().any(is_behind),
         );
         let was_partial = std::mem::replace(&mut replica.is_partial, is_partial);
         // Within one step, it may have completed an earlier term, or have followed this one before a gap.
@@ -43,7 +43,7 @@ impl Group {
             latest
         };
         replica.reached = replica.reached.max(reached);
-        if !latest.term.is_grouped() || !copies.iter().all(ReplicaState::leads) {
+        if !latest.term.is_grouped() || !replicas.iter().all(ReplicaState::leads) {
             return Ok(());
         }
         if was_partial {

@@ -9,9 +9,9 @@ use coterie_replication::{Quorum, Replication};
 
 struct Replica {
     node: NodeId,
-    /// The term that it had promised when it last ran.
+    /// The term of its latest vote when it last ran.
     voted_term: Term,
-    /// The furthest that its copy has ever been.
+    /// The highest position that it has ever had.
     reached: Position,
 }
 
@@ -37,35 +37,35 @@ impl Replicas {
         }
     }
 
-    /// Looks at a machine that has run. Returns whether it has promised another term.
+    /// Looks at a machine that has run. Returns whether it has voted in another term.
     pub fn check(&mut self, machine: usize, replication: &Replication) -> Result<bool, String> {
         let (replica, routes) = (&mut self.all[machine], replication.routes());
         let placement = routes.topology.placement(self.id);
-        let (id, copy) = (self.id, replication.engine.replica_of(self.id));
-        let (term, position) = (copy.voted_term(), copy.position());
-        let is_news = std::mem::replace(&mut replica.voted_term, term) != term;
-        if is_news {
-            tracing::debug!(node = machine + 1, partition = %id, "{copy:?}");
+        let (id, state) = (self.id, replication.engine.replica_of(self.id));
+        let (term, position) = (state.voted_term(), state.position());
+        let has_voted = std::mem::replace(&mut replica.voted_term, term) != term;
+        if has_voted {
+            tracing::debug!(node = machine + 1, partition = %id, "{state:?}");
         }
-        // A copy that has moved away may have taken changes in just before it was emptied.
+        // A replica that has moved away may have applied changes just before it was emptied.
         let is_gone = !replication.holds(id) && position == Position::ZERO;
         replica.reached = replica.reached.max(if is_gone {
             Position::new(term, LogOffset::MAX)
         } else {
             position
         });
-        if copy.leads() && term > self.begun.0 {
+        if state.leads() && term > self.begun.0 {
             self.begun = (term, placement.clone());
         }
         if !self.most(&self.begun.1, |it| it.voted_term >= self.begun.0) {
             return Err(format!(
-                "forgotten: the promise of term {} in partition {id} (R2)",
+                "forgotten: the votes of term {} in partition {id} (R2)",
                 self.begun.0
             ));
         }
-        if replication.linearizable.leaders.is_ready(id) && !copy.leads() {
+        if replication.linearizable.leaders.is_ready(id) && !state.leads() {
             return Err(format!(
-                "deposed: a node answers for partition {id}, whose copy leads no more (R6)"
+                "deposed: a node answers for partition {id}, whose replica leads no more (R6)"
             ));
         }
         let is_committed = || {
@@ -78,12 +78,12 @@ impl Replicas {
                 .majorities()
                 .all(is_met)
         };
-        if copy.leads() && !self.most(placement, |it| it.reached >= position) && is_committed() {
+        if state.leads() && !self.most(placement, |it| it.reached >= position) && is_committed() {
             return Err(format!(
                 "miscounted: no majority has {position:?} of partition {id} (R5)"
             ));
         }
-        Ok(is_news)
+        Ok(has_voted)
     }
 
     /// Returns whether something holds for a majority of the replicas, and in the last step of a move of the new ones, too.

@@ -5,14 +5,14 @@
 //! | --- | --- |
 //! | `network` | connections and datagrams in memory |
 //! | `process` | puts a node together, on a runtime of its own |
-//! | `machine` | what outlasts a process: files and clocks |
+//! | `machine`, `files` | what outlasts a process: files and clocks |
 //! | `delegate`, `consensus` | changes of the topology: a node's part, and a stand-in for Raft |
 //! | `faults` | what goes wrong, and when |
 //! | `clients` | requests, and the history of their replies |
-//! | `judge` | whether one order explains a history |
-//! | `majority` | whether a majority has what a leader relies on |
+//! | `judge` | whether a history is linearizable |
+//! | `majority`, `group` | whether a majority has what a leader relies on, and a group's leader counts only complete replicas |
 //! | `world` | one run, millisecond by millisecond |
-//! | `tests` | many runs, with planted flaws and without |
+//! | `tests` | many runs, with injected bugs and without |
 
 mod clients;
 mod consensus;

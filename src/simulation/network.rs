@@ -42,7 +42,7 @@ impl Pipe {
         }))
     }
 
-    /// Takes in bytes; `None` is the end.
+    /// Accepts bytes; `None` is the end.
     pub fn receive(&mut self, bytes: Option<Vec<u8>>) {
         match bytes {
             Some(bytes) if !self.has_ended => self.arrived.extend(bytes),

@@ -108,7 +108,7 @@ impl Process {
         }
     }
 
-    /// Takes in packets, and runs all tasks until each of them waits.
+    /// Receives packets, and runs all tasks until each of them waits.
     pub fn run(&mut self, now: Ms, packets: Vec<Packet>) {
         self.runtime.block_on(async {
             if now > self.ran_until {

@@ -1,4 +1,4 @@
-//! Runs many seeds: no run may go wrong, unless a flaw is planted.
+//! Runs many seeds: no run may go wrong, unless a bug is injected.
 
 mod blocking;
 mod clocks;
@@ -109,7 +109,7 @@ fn three_nodes(failure_timeout: Ms) -> World {
     World::of(3, 4, 1, failure_timeout)
 }
 
-/// Runs a scenario with a seed. A panic counts also where a runtime or `lasting` catches it.
+/// Runs a scenario with a seed. A panic counts also where a runtime or `supervised` catches it.
 fn simulate(
     seed: u64,
     bug: Option<InjectedBug>,

@@ -44,7 +44,7 @@ use super::network::{Network, address};
 use super::process::Process;
 use super::{Ms, one_in, one_of};
 
-/// How long the cluster may take to be whole again after the last fault.
+/// How long the cluster may take to be in sync again after the last fault.
 const HEALED_WITHIN: Ms = 10_000;
 /// How long a node may take after a pause to answer the requests that have waited.
 const CAUGHT_UP_WITHIN: Ms = 100;
@@ -165,7 +165,7 @@ impl World {
         let (id, topology) = (self.partition_of(KEYS[0]), self.consensus.topology.clone());
         let mut to = topology.placement(id).replicas.to_vec();
         let spare = topology.members.keys().find(|it| !to.contains(it));
-        to[2] = *spare.expect("a node without a copy");
+        to[2] = *spare.expect("a node without a replica");
         let (target, length) = (machine_of(to[2]), random_range(30..120));
         self.consensus.begin_move(id, to.clone());
         self.inform_all_but(target, self.now + length);
@@ -293,7 +293,7 @@ impl World {
         Ok(())
     }
 
-    /// Returns the term of each copy of each partition.
+    /// Returns the term of each replica of each partition.
     fn terms(&self) -> Vec<Term> {
         let copies = self.ids().flat_map(|id| self.copies(id));
         copies.map(|copy| copy.voted_term()).collect()
@@ -325,7 +325,7 @@ impl World {
     fn finish(mut self) -> Result<Vec<Call>, String> {
         self.faults.over_at = self.faults.over_at.max(self.now);
         self.heal()?;
-        // A read of a copy may wait for the disk.
+        // A read of a replica may wait for the disk.
         self.machines
             .iter_mut()
             .flat_map(|it| &mut it.process)
@@ -394,7 +394,7 @@ impl World {
         }
     }
 
-    /// Waits until each node takes writes of each key, and all copies are in step.
+    /// Waits until each node takes writes of each key, and all replicas are in sync.
     fn heal(&mut self) -> Result<(), String> {
         while self.now <= self.faults.over_at {
             self.step()?;
@@ -413,7 +413,7 @@ impl World {
                 } else if !takes_writes {
                     "a node takes no writes"
                 } else if !self.is_in_sync() {
-                    "a copy is not in step"
+                    "a replica is out of sync"
                 } else {
                     "a node takes a peer for incomplete"
                 };
@@ -463,7 +463,7 @@ impl World {
             .collect()
     }
 
-    /// Returns the processes that have a copy of a partition.
+    /// Returns the processes that have a replica of a partition.
     fn holders(&self, id: PartitionId) -> impl Iterator<Item = &Process> {
         let holders = self
             .consensus
@@ -485,7 +485,7 @@ impl World {
         machine_of(process.replication.peers.own().id)
     }
 
-    /// Returns whether all partitions have a leader, and all their copies.
+    /// Returns whether all partitions have a leader, and all their replicas are in sync.
     fn is_in_sync(&self) -> bool {
         let is_in_sync = |id| {
             let copies = self.copies(id);
@@ -509,7 +509,7 @@ impl World {
         processes.all(|it| (it.replication.peers.all().iter()).all(|peer| peer.lacks.is_empty()))
     }
 
-    /// Returns what all copies of a key hold.
+    /// Returns the value that a key has on all replicas.
     fn last_value(&self, key: &str) -> Result<Value, String> {
         let id = self.partition_of(key);
         let read = |process: &Process| {
@@ -521,7 +521,7 @@ impl World {
         if values.iter().any(|value| *value != values[0]) {
             let lengths: Vec<usize> = values.iter().map(|value| value.length).collect();
             return Err(format!(
-                "unequal: the copies of {key}, of {lengths:?} writes"
+                "unequal: the replicas of {key}, of {lengths:?} writes"
             ));
         }
         Ok(values.remove(0))

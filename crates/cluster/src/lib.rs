@@ -1,7 +1,7 @@
 //! Connects nodes: `transport` carries messages, `membership` detects failed nodes, `topology` agrees on which nodes
 //! hold which partition, and `doctor` judges the result.
 //!
-//! It must not know of the engine, so it never reads or writes a key.
+//! It must not know of the engine, so it never reads or writes a key. `README.md` maps the folders and links their pages.
 //!
 //! This crate is internal, and may change in any version.
 

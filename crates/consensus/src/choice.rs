@@ -1,4 +1,4 @@
-//! Which replica goes on when a partition has no leader.
+//! Decides an election: whether the votes so far suffice, and which voter leads.
 
 use coterie_protocol::Incarnation;
 
@@ -7,7 +7,8 @@ use super::{Position, Standing, Term};
 /// A set of nodes, of which each is a bit.
 pub type NodeSet = u128;
 
-/// The replicas of a partition: one set, or two while it moves, of which each needs a majority (R12).
+/// The *replica sets* of a partition: the nodes that hold it and, while it moves, those that will. An election or a commit needs
+/// a majority of each set (R12).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Sets([NodeSet; 2]);
 
@@ -41,52 +42,61 @@ impl Sets {
     }
 }
 
-/// Result of the promises so far.
+/// The outcome of an election, given the votes so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Choice {
-    /// More promises are needed.
+    /// More votes are needed.
     Wait,
-    /// This node has the best copy, at this position. It leads.
+    /// This node is the most up-to-date voter, at this position, and is to lead. It need not be the candidate.
     Best(NodeSet, Position),
 }
 
-/// Chooses the replica that goes on, given the promises for one term: the bit of each node, and the standing of its copy (R3).
+/// Chooses the leader of a term, given each voter's bit and standing (R3). The *most up-to-date* voter wins: the one with the
+/// highest position, or among equals the lowest bit.
 ///
-/// A committed change is on a majority of copies that were in step, so one of any majority has it. Two kinds of copies may
-/// have lost it since, and count only where that makes no difference:
+/// A committed change was on a majority of in-sync replicas, so any majority includes one that had it. Two kinds of voters may
+/// have lost it since, and count toward the majority only where that makes no difference:
 ///
-/// - one that is being filled by the leader of some term, unless a copy here has the start of that term, and all that the other
-///   had. Then it has all that the other has lost, and what was committed later was committed without that one;
-/// - one that is short (R11), unless its last leader [vouches](vouch) for it.
+/// - One that is receiving a snapshot from the leader of some term counts if the winner has that term's start record, and is at
+///   least at the voter's position. The winner then has all that the transfer has overwritten, and later commits did not rely
+///   on that voter.
+/// - One with possible log loss (R11) counts if its last leader [vouches](vouch) for it.
 ///
-/// If all have answered and that leaves too few, waiting would bring nothing: the best whole copy goes on, short or not.
-pub fn choose(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
-    let short = nodes_of(promises, |standing| standing.may_have_lost_log);
-    let choice = choose_among_sound(sets, promises);
+/// If possible log loss leaves too few although all replicas have voted, waiting can't help. The most up-to-date one that is not
+/// receiving a snapshot then wins, even with possible log loss.
+pub fn choose(sets: &Sets, standings: &[(NodeSet, Standing)]) -> Choice {
+    let with_log_loss = nodes_of(standings, |standing| standing.may_have_lost_log);
+    let choice = choose_without_log_loss(sets, standings);
     let best = || {
-        best_of(promises, |_| true).map_or(Choice::Wait, |(node, best)| {
+        best_of(standings, |_| true).map_or(Choice::Wait, |(node, best)| {
             Choice::Best(*node, best.position)
         })
     };
     coterie_base::test_hooks::inject_bug!(
         ShortMajorityElects,
-        if sets.have_majority(short) {
+        if sets.have_majority(with_log_loss) {
             return best();
         }
     );
-    match choice == Choice::Wait && short != 0 && sets.all() & !nodes_of(promises, |_| true) == 0 {
+    match choice == Choice::Wait
+        && with_log_loss != 0
+        && sets.all() & !nodes_of(standings, |_| true) == 0
+    {
         true => best(),
         false => choice,
     }
 }
 
-/// A replica's answer to a candidate.
+/// A replica's answer to a *candidate*, which is the replica that asks for votes in a new term.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Vote {
+    /// The voter's bit.
     pub node: NodeSet,
+    /// The voter's incarnation, which identifies the terms that it has led.
     pub incarnation: Incarnation,
-    /// It has voted in no later term than this, except for the candidate.
+    /// The voter's previous vote: it has voted in no later term than this, except for the candidate.
     pub voted: Term,
+    /// How up to date the voter is.
     pub standing: Standing,
 }
 
@@ -100,7 +110,7 @@ pub struct RecentVotes {
 }
 
 impl RecentVotes {
-    /// Returns [`Vote::voted`] of a replica that has promised a term.
+    /// Returns [`Vote::voted`] of a replica whose latest vote was in `voted_term`.
     pub fn voted(&self, voted_term: Term, candidate: Incarnation) -> Term {
         match voted_term == self.latest && voted_term.leader() == candidate {
             true => self.before,
@@ -115,14 +125,17 @@ impl RecentVotes {
     }
 }
 
-/// Returns the standings to [`choose`] from, in which the last leader vouches for replicas with possible log loss (R11).
+/// Returns the standings to [`choose`] from, in which the last leader *vouches* for replicas with possible log loss (R11): their
+/// votes count after all, because it has lost nothing itself.
 ///
 /// Votes survive a power loss. If a majority has cast none after some term, no later one has begun, so the leader of that term
-/// has every change that the others can have lost. They then vote as during a resynchronization by it: they count, but can't lead.
+/// has every change that the others can have lost. They then vote as if it were sending them a snapshot: they count, but can't lead.
 pub fn vouch(sets: &Sets, votes: &[Vote]) -> Vec<(NodeSet, Standing)> {
-    let told = Vec::from_iter(votes.iter().map(|it| (it.node, it.standing)));
-    if nodes_of(&told, |it| it.may_have_lost_log) == 0 || choose(sets, &told) != Choice::Wait {
-        return told;
+    let standings = Vec::from_iter(votes.iter().map(|it| (it.node, it.standing)));
+    if nodes_of(&standings, |it| it.may_have_lost_log) == 0
+        || choose(sets, &standings) != Choice::Wait
+    {
+        return standings;
     }
     let is_last_leader = |Vote {
                               incarnation,
@@ -141,7 +154,7 @@ pub fn vouch(sets: &Sets, votes: &[Vote]) -> Vec<(NodeSet, Standing)> {
             && sets.have_majority(witnesses.fold(0, |all, it| all | it.node))
     };
     let Some(leader) = votes.iter().find(is_last_leader) else {
-        return told;
+        return standings;
     };
     let vouched = |(node, standing): (NodeSet, Standing)| {
         let snapshot_transfer = (node != leader.node).then_some(leader.standing.position.term);
@@ -155,37 +168,40 @@ pub fn vouch(sets: &Sets, votes: &[Vote]) -> Vec<(NodeSet, Standing)> {
             },
         )
     };
-    told.into_iter().map(vouched).collect()
+    standings.into_iter().map(vouched).collect()
 }
 
-fn nodes_of(promises: &[(NodeSet, Standing)], is_it: impl Fn(&Standing) -> bool) -> NodeSet {
-    let those = promises.iter().filter(|(_, standing)| is_it(standing));
+/// Returns the voters whose standings meet a condition.
+fn nodes_of(standings: &[(NodeSet, Standing)], is_it: impl Fn(&Standing) -> bool) -> NodeSet {
+    let those = standings.iter().filter(|(_, standing)| is_it(standing));
     those.fold(0, |nodes, (node, _)| nodes | node)
 }
 
+/// Returns the most up-to-date voter that counts and is not receiving a snapshot.
 fn best_of(
-    promises: &[(NodeSet, Standing)],
+    standings: &[(NodeSet, Standing)],
     counts: impl Fn(&Standing) -> bool,
 ) -> Option<&(NodeSet, Standing)> {
-    let whole = promises
+    let eligible = standings
         .iter()
         .filter(|(_, it)| it.snapshot_transfer.is_none() && counts(it));
-    whole.max_by_key(|(node, standing)| (standing.position, std::cmp::Reverse(*node)))
+    eligible.max_by_key(|(node, standing)| (standing.position, std::cmp::Reverse(*node)))
 }
 
-fn choose_among_sound(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
+/// As [`choose`], but ignores all voters with possible log loss.
+fn choose_without_log_loss(sets: &Sets, standings: &[(NodeSet, Standing)]) -> Choice {
     let counts = |standing: &Standing| !standing.may_have_lost_log;
-    let Some((node, Standing { position, .. })) = best_of(promises, counts) else {
+    let Some((node, Standing { position, .. })) = best_of(standings, counts) else {
         return Choice::Wait;
     };
-    let counted = nodes_of(promises, |standing| {
+    let counted = nodes_of(standings, |standing| {
         let has_all = |term| position.term >= term && *position >= standing.position;
         counts(standing) && standing.snapshot_transfer.is_none_or(has_all)
     });
     if sets.have_majority(counted) {
         coterie_base::test_hooks::inject_bug!(
             WorseCopyLeads,
-            return Choice::Best(promises[0].0, promises[0].1.position)
+            return Choice::Best(standings[0].0, standings[0].1.position)
         );
         Choice::Best(*node, *position)
     } else {
@@ -197,7 +213,7 @@ fn choose_among_sound(sets: &Sets, promises: &[(NodeSet, Standing)]) -> Choice {
 mod tests {
     use super::*;
 
-    fn copy(term: Term, snapshot_transfer: Option<Term>, may_have_lost_log: bool) -> Standing {
+    fn replica(term: Term, snapshot_transfer: Option<Term>, may_have_lost_log: bool) -> Standing {
         Standing {
             position: Position {
                 term,
@@ -209,13 +225,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_lost_power_while_it_filled_a_copy_goes_on_when_all_have_answered() {
+    fn a_leader_that_lost_power_while_it_sent_a_snapshot_wins_when_all_have_voted() {
         let (sets, old) = (Sets::new(0b111, None), Term::ZERO.next(Incarnation(1)));
         let new = old.next(Incarnation(1));
         let all = [
-            (1, copy(new, None, true)),
-            (2, copy(old, Some(new), false)),
-            (4, copy(old, None, false)),
+            (1, replica(new, None, true)),
+            (2, replica(old, Some(new), false)),
+            (4, replica(old, None, false)),
         ];
         assert_eq!(choose(&sets, &all[..2]), Choice::Wait);
         assert_eq!(choose(&sets, &all[1..]), Choice::Wait);
@@ -233,15 +249,15 @@ mod tests {
     }
 
     #[test]
-    fn two_short_copies_should_wait_for_the_third() {
-        let (sets, short, whole) = (
+    fn two_replicas_with_possible_log_loss_wait_for_the_third() {
+        let (sets, lossy, complete) = (
             Sets::new(0b111, None),
-            copy(Term::ZERO, None, true),
-            copy(Term::ZERO, None, false),
+            replica(Term::ZERO, None, true),
+            replica(Term::ZERO, None, false),
         );
-        assert_eq!(choose(&sets, &[(1, short), (2, short)]), Choice::Wait);
+        assert_eq!(choose(&sets, &[(1, lossy), (2, lossy)]), Choice::Wait);
         assert_ne!(
-            choose(&sets, &[(1, short), (2, short), (4, whole)]),
+            choose(&sets, &[(1, lossy), (2, lossy), (4, complete)]),
             Choice::Wait
         );
     }
@@ -269,18 +285,18 @@ mod tests {
             voted,
             standing,
         };
-        let (short, whole) = (copy(term, None, true), copy(term, None, false));
+        let (lossy, complete) = (replica(term, None, true), replica(term, None, false));
         let elect = |votes: [Vote; 2]| choose(&sets, &vouch(&sets, &votes));
-        let leader = vote(2, term, whole);
+        let leader = vote(2, term, complete);
         assert_eq!(
-            elect([vote(1, term, short), leader]),
-            Choice::Best(2, whole.position)
+            elect([vote(1, term, lossy), leader]),
+            Choice::Best(2, complete.position)
         );
         for votes in [
-            [vote(1, term.next(Incarnation(3)), short), leader],
-            [vote(1, term, copy(Term::ZERO, None, true)), leader],
-            [vote(1, term, short), vote(3, term, whole)],
-            [vote(1, term, whole), vote(2, term, short)],
+            [vote(1, term.next(Incarnation(3)), lossy), leader],
+            [vote(1, term, replica(Term::ZERO, None, true)), leader],
+            [vote(1, term, lossy), vote(3, term, complete)],
+            [vote(1, term, complete), vote(2, term, lossy)],
         ] {
             assert_eq!(elect(votes), Choice::Wait, "{votes:?}");
         }

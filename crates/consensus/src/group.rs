@@ -1,4 +1,4 @@
-//! A group: all partitions under one leader, in one grouped term. Its replicas vote as a whole.
+//! A group: all partitions under one leader, in one grouped term. A replica votes in all of them or in none.
 //!
 //! One record may change several partitions of a group, so no partition may get a leader of its own: that one might lack
 //! a record that the leader of another keeps.
@@ -6,18 +6,18 @@
 use super::{Choice, NodeSet, Position, ReplicaState, Sets, Standing, State, Term};
 
 /// Returns whether a partition follows the leader of a grouped term, so that a vote in any partition has to stop it (G2).
-pub fn follows(copy: &ReplicaState, term: Term) -> bool {
-    term.is_grouped() && copy.is_in_sync() && copy.voted_term() == term && !copy.leads()
+pub fn follows(replica: &ReplicaState, term: Term) -> bool {
+    term.is_grouped() && replica.is_in_sync() && replica.voted_term() == term && !replica.leads()
 }
 
 /// Returns whether a partition has voted for a term, and may yet get in sync by its start.
-pub fn awaits_start(copy: &ReplicaState, term: Term) -> bool {
-    copy.voted_term() == term && copy.position().term < term
+pub fn awaits_start(replica: &ReplicaState, term: Term) -> bool {
+    replica.voted_term() == term && replica.position().term < term
 }
 
 /// Returns whether a partition fell out of sync within a grouped term, which its position does not tell (G3).
-pub fn is_behind(copy: &ReplicaState, term: Term) -> bool {
-    term.is_grouped() && copy.state() == State::OutOfSync && copy.position().term == term
+pub fn is_behind(replica: &ReplicaState, term: Term) -> bool {
+    term.is_grouped() && replica.state() == State::OutOfSync && replica.position().term == term
 }
 
 /// Returns the standing of a replica of the group, given those of its partitions (G3).
@@ -64,16 +64,16 @@ pub struct PriorVotes {
 }
 
 impl PriorVotes {
-    /// Notes the standings of all partitions, which have voted for a term and are about to take in its start, or to be
-    /// resynchronized without it. Returns whether that is news.
+    /// Notes the standings of all partitions, which have voted for a term and are about to accept its start record, or to be
+    /// resynchronized without it. Returns whether the noted votes have changed.
     pub fn note(&mut self, term: Term, partitions: &[Standing]) -> bool {
-        let is_news = self.term < term && partitions.iter().all(|it| it.position.term < term);
-        if is_news {
+        let is_new = self.term < term && partitions.iter().all(|it| it.position.term < term);
+        if is_new {
             let vote = |id| self.vote(id, partitions).unwrap_or(partitions[id]);
             let votes = (0..partitions.len()).map(vote).collect();
             *self = PriorVotes { term, votes };
         }
-        is_news
+        is_new
     }
 
     /// Returns whether the partitions simply vote with their standings.
@@ -107,7 +107,7 @@ impl PriorVotes {
     }
 }
 
-/// The replicas of a partition, and the standings that some of them have told.
+/// The replicas of a partition, and the standings that some of them have reported.
 pub type Ballot = (Sets, Vec<(NodeSet, Standing)>);
 
 /// Chooses the leader of the group from the ballots of all partitions (G2); `None` if each may have its own.
@@ -137,8 +137,9 @@ pub fn proves_dissolved(begun: Term, group: Term) -> bool {
 
 /// Returns the latest term of which any voter has a change.
 fn latest_term(ballots: &[Ballot]) -> Term {
-    let told = ballots.iter().flat_map(|(_, told)| told);
-    told.map(|(_, it)| it.position.term)
+    let standings = ballots.iter().flat_map(|(_, standings)| standings);
+    standings
+        .map(|(_, it)| it.position.term)
         .max()
         .unwrap_or_default()
 }
@@ -149,10 +150,11 @@ fn votes(ballots: &[Ballot]) -> Vec<(NodeSet, Standing)> {
     let nodes = (0..NodeSet::BITS).map(|bit| 1 << bit);
     let vote = |node: NodeSet| {
         let held = ballots.iter().filter(|(sets, _)| sets.all() & node != 0);
-        let told = held.map(|(_, told)| Some(told.iter().find(|it| it.0 == node)?.1));
-        let told: Vec<Standing> = told.collect::<Option<_>>()?;
-        let mut vote = standing(&told);
-        if told.len() < ballots.len() {
+        let standings =
+            held.map(|(_, standings)| Some(standings.iter().find(|it| it.0 == node)?.1));
+        let standings: Vec<Standing> = standings.collect::<Option<_>>()?;
+        let mut vote = standing(&standings);
+        if standings.len() < ballots.len() {
             // Some partitions are moving to it. It can't lead, and a majority of the old replicas has all that is committed.
             (vote.position, vote.snapshot_transfer) = (Position::ZERO, None);
         }

@@ -1,8 +1,8 @@
 //! Leases, with which a leader answers reads alone (R8, R9).
 //!
-//! As long as a node has heard a leader lately, it promises no partition of that leader to another. The leader counts the
-//! time from when it asked, which is earlier, and for less long. Nothing else depends on how two durations compare. Times
-//! are nanoseconds of each node's own clock, which must go on while its machine sleeps.
+//! A node that grants a leader a *lease* votes for no other candidate in that leader's partitions until it ends. The leader
+//! counts the time from when it asked, which is earlier, and for less long. Nothing else depends on how two durations compare.
+//! Times are nanoseconds of each node's own clock, which must go on while its machine sleeps.
 //!
 //! Between distant nodes, a lease has an *extension*. The leader asks for one and counts only that in the answer, so nodes
 //! need not agree on it.
@@ -114,18 +114,18 @@ impl Lender {
         ends.fold(self.inherited_until, u64::max)
     }
 
-    /// Returns whether no lease stands against a promise of this node, `own`, to a candidate (R9). `released` is the term
+    /// Returns whether no lease keeps this node, `own`, from voting for a candidate (R9). `released` is the term
     /// that its leader has given up, or zero.
     pub fn may_vote(
         &self,
-        (partition, copy): (PartitionId, &ReplicaState),
+        (partition, replica): (PartitionId, &ReplicaState),
         (own, candidate): (Incarnation, Incarnation),
         released: Term,
         now: u64,
     ) -> bool {
-        let leader = copy.voted_term().leader();
-        if leader == own || leader == candidate || released >= copy.voted_term() {
-            return !copy.leads();
+        let leader = replica.voted_term().leader();
+        if leader == own || leader == candidate || released >= replica.voted_term() {
+            return !replica.leads();
         }
         coterie_base::test_hooks::inject_bug!(VotesDuringLease, return true);
         let is_over =
@@ -171,11 +171,11 @@ mod tests {
         }
     }
 
-    fn promises(lender: &Lender, released: Term, now: u64) -> bool {
-        let mut copy = ReplicaState::default();
-        copy.vote_for(Term::ZERO.next(LEADER)).unwrap();
+    fn may_vote(lender: &Lender, released: Term, now: u64) -> bool {
+        let mut replica = ReplicaState::default();
+        replica.vote_for(Term::ZERO.next(LEADER)).unwrap();
         lender.may_vote(
-            (PARTITION, &copy),
+            (PARTITION, &replica),
             (Incarnation(2), Incarnation(3)),
             released,
             now,
@@ -187,14 +187,14 @@ mod tests {
         let (mut lender, lease) = (Lender::new(0, 0), grant(SECOND, &[PARTITION]));
         assert_eq!(lender.lend(LEADER, &lease, SECOND), Some(0));
         let until = leased_until((PARTITION, &Sets::new(0b111, None)), (1, 0), &[(2, lease)]);
-        assert!(until > SECOND && !promises(&lender, Term::ZERO, until));
-        assert!(promises(&lender, Term::ZERO, 2 * SECOND));
+        assert!(until > SECOND && !may_vote(&lender, Term::ZERO, until));
+        assert!(may_vote(&lender, Term::ZERO, 2 * SECOND));
         assert!(
-            promises(&lender, Term::ZERO.next(LEADER), SECOND),
+            may_vote(&lender, Term::ZERO.next(LEADER), SECOND),
             "the leader has given up"
         );
         assert!(
-            !promises(&Lender::new(SECOND, 0), Term::ZERO, until),
+            !may_vote(&Lender::new(SECOND, 0), Term::ZERO, until),
             "the lender has restarted"
         );
     }
@@ -210,8 +210,8 @@ mod tests {
             let shorter = grant(SECOND + 1, &[PARTITION]);
             assert_eq!(lender.lend(LEADER, &shorter, SECOND + 1), Some(0));
             for lender in [lender, Lender::new(SECOND, limit)] {
-                assert!(!promises(&lender, Term::ZERO, lease.end()));
-                assert!(promises(&lender, Term::ZERO, lender.bound_until() + 1));
+                assert!(!may_vote(&lender, Term::ZERO, lease.end()));
+                assert!(may_vote(&lender, Term::ZERO, lender.bound_until() + 1));
             }
         }
     }
@@ -224,9 +224,9 @@ mod tests {
             Some(0)
         );
         assert_eq!(lender.lend(LEADER, &grant(1, &[]), SECOND), None);
-        assert!(!promises(&lender, Term::ZERO, SECOND));
+        assert!(!may_vote(&lender, Term::ZERO, SECOND));
         assert_eq!(lender.lend(LEADER, &grant(3, &[]), SECOND), Some(0));
-        assert!(promises(&lender, Term::ZERO, SECOND));
+        assert!(may_vote(&lender, Term::ZERO, SECOND));
     }
 
     #[test]

@@ -28,23 +28,23 @@ const NODES_MAX: usize = 5;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
     None,
-    /// A candidate goes on from its own copy (R3).
-    AnyCopy,
+    /// A candidate leads although another voter is more up to date (R3).
+    AnyReplica,
     /// Reads are answered before the start is committed (R4).
     NoStart,
-    /// A copy counts though it is not in step (R5).
-    CountApart,
-    /// A promise is lost with the power (R2).
+    /// An out-of-sync replica counts toward commits (R5).
+    CountOutOfSync,
+    /// A power loss erases a vote (R2).
     ForgetVote,
-    /// A copy that is being filled counts like a whole one (R7).
-    CountFilling,
-    /// A copy that may lack changes counts like any other (R11).
-    CountShort,
-    /// Such copies count if they are a majority (R11).
-    CountShortMajority,
-    /// A leader vouches for such a copy although there may have been a later term (R11).
+    /// The vote of a replica that is receiving a snapshot counts like that of a complete one (R7).
+    CountSnapshotTransfer,
+    /// The vote of a replica with possible log loss counts like any other (R11).
+    CountLogLoss,
+    /// Such replicas count if they are a majority (R11).
+    CountLogLossMajority,
+    /// A leader vouches for such a replica although there may have been a later term (R11).
     VouchAfterVote,
-    /// Promises are given while another leader has a lease (R9).
+    /// A node votes while another leader has its lease (R9).
     IgnoreLease,
     /// A follower does not wait until it has followed its leader up to the read index (F1).
     ReadsBeforeIndex,
@@ -79,19 +79,19 @@ enum Record {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Node {
-    copy: ReplicaState,
-    /// Changes that the copy consists of. None while it is being filled: that is the worst case.
+    replica: ReplicaState,
+    /// Changes that the replica has. None while it is receiving a snapshot: that is the worst case.
     history: Vec<Entry>,
-    /// The last term promised on the disk, rather than with a start.
+    /// The last term in which it has synced a vote. A start record implies a vote, but may be unsynced.
     voted_durably: Term,
     recent_votes: RecentVotes,
     /// Its own log. A record ends at its index plus one.
     log: Vec<(Term, Record)>,
     /// How far it has followed the logs of the others.
     followed: [usize; NODES_MAX],
-    /// As a candidate: the term, and who has promised it.
+    /// As a candidate: the term, and the votes in it.
     candidate: Option<(Term, Vec<Vote>)>,
-    /// As a leader: up to where others have its log, in step.
+    /// As a leader: up to where others have acknowledged its log while in sync.
     acknowledged: [usize; NODES_MAX],
     /// As a leader: whether it counts on the lease of others.
     leases: [bool; NODES_MAX],
@@ -105,12 +105,12 @@ impl Node {
     }
 
     fn restart(&mut self) {
-        let copy = &self.copy;
-        self.copy = ReplicaState::restored(
-            copy.voted_term(),
-            copy.position(),
-            copy.state(),
-            copy.may_have_lost_log(),
+        let replica = &self.replica;
+        self.replica = ReplicaState::restored(
+            replica.voted_term(),
+            replica.position(),
+            replica.state(),
+            replica.may_have_lost_log(),
         );
         (self.candidate, self.recent_votes) = Default::default();
         self.leases = [false; NODES_MAX];
@@ -119,7 +119,7 @@ impl Node {
     /// Where its present term starts in its log.
     fn start(&self) -> usize {
         let is_start = |record: &(Term, Record)| {
-            record.0 == self.copy.voted_term() && matches!(record.1, Record::Start(_))
+            record.0 == self.replica.voted_term() && matches!(record.1, Record::Start(_))
         };
         self.log
             .iter()
@@ -146,7 +146,7 @@ struct World {
     nodes: Vec<Node>,
     /// Messages, which may arrive at any time, any number of times.
     network: BTreeSet<Message>,
-    /// What promises tell.
+    /// The contents of the votes, to which messages refer by index.
     votes: Vec<Vote>,
     /// For each change, the nodes that lost power before they had synced it.
     lost_by: BTreeMap<u8, NodeSet>,
@@ -167,10 +167,10 @@ enum Action {
     Write(usize),
     /// A client reads what was there when the term began.
     Read(usize),
-    /// A node takes in the next record of another's log.
+    /// A node applies the next record of another's log.
     Follow(usize, usize),
-    /// A leader fills the copy of another node: it begins, or ends.
-    Fill(usize, usize),
+    /// A leader begins or ends a snapshot transfer to another node.
+    TransferSnapshot(usize, usize),
     /// A leader hears how far another node has followed it.
     Acknowledge(usize, usize),
     /// A node gives a leader a lease.
@@ -220,30 +220,30 @@ impl Partition {
         if self.fault == Fault::VouchAfterVote {
             votes.iter_mut().for_each(|it| it.voted = Term::ZERO);
         }
-        let promises = &vouch(&self.sets(), &votes);
+        let standings = &vouch(&self.sets(), &votes);
         let changed = |change: &dyn Fn(&mut Standing)| {
-            let mut promises = promises.to_vec();
-            promises
+            let mut standings = standings.to_vec();
+            standings
                 .iter_mut()
                 .for_each(|(_, standing)| change(standing));
-            choose(&self.sets(), &promises)
+            choose(&self.sets(), &standings)
         };
         match self.fault {
-            Fault::AnyCopy => match choose(&self.sets(), promises) {
+            Fault::AnyReplica => match choose(&self.sets(), standings) {
                 Choice::Best(_, position) => Choice::Best(bit(node), position),
                 wait => wait,
             },
-            Fault::CountFilling => changed(&|standing| {
+            Fault::CountSnapshotTransfer => changed(&|standing| {
                 if standing.snapshot_transfer.is_some() {
                     standing.snapshot_transfer = Some(Term::ZERO);
                     standing.position = Position::ZERO;
                 }
             }),
-            Fault::CountShort => changed(&|standing| standing.may_have_lost_log = false),
-            Fault::CountShortMajority if votes.iter().all(|it| it.standing.may_have_lost_log) => {
+            Fault::CountLogLoss => changed(&|standing| standing.may_have_lost_log = false),
+            Fault::CountLogLossMajority if votes.iter().all(|it| it.standing.may_have_lost_log) => {
                 changed(&|standing| standing.may_have_lost_log = false)
             }
-            _ => choose(&self.sets(), promises),
+            _ => choose(&self.sets(), standings),
         }
     }
 
@@ -256,11 +256,11 @@ impl Partition {
         let node = &mut world.nodes[number];
         // Without power loss, it would only multiply the states.
         let voted = if self.losses > 0 {
-            node.recent_votes.note(node.copy.voted_term(), term)
+            node.recent_votes.note(node.replica.voted_term(), term)
         } else {
             term
         };
-        let mut standing = node.copy.vote_for(term).ok()?;
+        let mut standing = node.replica.vote_for(term).ok()?;
         // Real records end at even offsets, and an odd one marks a repaired log.
         standing.position.end = LogOffset::from_u64(2 * standing.position.end.to_u64());
         node.voted_durably = term;
@@ -273,24 +273,24 @@ impl Partition {
         })
     }
 
-    /// Begins a term, if the promises so far allow it.
+    /// Begins a term, if the votes so far allow it.
     fn begin(&self, world: &mut World, number: usize) {
-        let Some((term, promises)) = world.nodes[number].candidate.clone() else {
+        let Some((term, votes)) = world.nodes[number].candidate.clone() else {
             return;
         };
-        match self.choose(number, promises) {
+        match self.choose(number, votes) {
             Choice::Wait => {}
             Choice::Best(best, _) if best != bit(number) => world.nodes[number].candidate = None,
             Choice::Best(..) => {
                 let node = &mut world.nodes[number];
                 node.candidate = None;
-                let is_whole = !matches!(node.copy.state(), State::SnapshotTransfer(_));
-                if node.copy.voted_term() != term || !is_whole {
+                let has_no_transfer = !matches!(node.replica.state(), State::SnapshotTransfer(_));
+                if node.replica.voted_term() != term || !has_no_transfer {
                     return;
                 }
                 node.log.push((term, Record::Start(node.history.clone())));
                 let at = Position::new(term, node.end());
-                node.copy.lead(at);
+                node.replica.lead(at);
                 node.history.push(Entry { at, change: None });
                 node.acknowledged = [0; NODES_MAX];
                 node.leases = [false; NODES_MAX];
@@ -302,7 +302,7 @@ impl Partition {
         let next = world.nodes[number].followed[from];
         let (term, record) = world.nodes[from].log.get(next)?.clone();
         let is_caught_up =
-            world.nodes[from].copy.leads() && next + 1 == world.nodes[from].log.len();
+            world.nodes[from].replica.leads() && next + 1 == world.nodes[from].log.len();
         let node = &mut world.nodes[number];
         node.followed[from] = next + 1;
         let at = Position::new(term, LogOffset::from_u64(next as u64 + 1));
@@ -315,55 +315,55 @@ impl Partition {
                     position: at,
                     history: &positions,
                 };
-                if let Ok(Joined::InSync(known)) = node.copy.follow(start) {
+                if let Ok(Joined::InSync(known)) = node.replica.follow(start) {
                     // The first position is that of no entry.
                     node.history.extend_from_slice(&history[known - 1..]);
                     node.history.push(Entry { at, change: None });
                 }
             }
             Record::Change(change) => {
-                if node.copy.take(incarnation(from), at.end) {
+                if node.replica.take(incarnation(from), at.end) {
                     let change = Some(change);
                     node.history.push(Entry { at, change });
                 }
             }
         }
-        if is_caught_up && node.copy.voted_term() == term {
-            node.copy.caught_up();
+        if is_caught_up && node.replica.voted_term() == term {
+            node.replica.caught_up();
         }
-        if !node.copy.leads() {
+        if !node.replica.leads() {
             node.leases = [false; NODES_MAX];
         }
         Some(())
     }
 
-    /// A leader fills a copy that has followed its log to the end, and is not in step.
-    fn fill(world: &mut World, leader: usize, number: usize) -> Option<()> {
+    /// Begins or ends a snapshot transfer to a replica that has followed the leader's log to the end, and is out of sync.
+    fn transfer_snapshot(world: &mut World, leader: usize, number: usize) -> Option<()> {
         let (term, history) = {
             let leader = &world.nodes[leader];
-            (leader.copy.voted_term(), leader.history.clone())
+            (leader.replica.voted_term(), leader.history.clone())
         };
         let node = &mut world.nodes[number];
-        if node.copy.state() == State::SnapshotTransfer(term) {
+        if node.replica.state() == State::SnapshotTransfer(term) {
             let position = history.last()?.at;
-            assert!(node.copy.filled(position));
+            assert!(node.replica.filled(position));
             node.history = history;
         } else {
-            node.copy.fill(term).ok()?;
+            node.replica.fill(term).ok()?;
             node.history.clear();
         }
         Some(())
     }
 
     fn acknowledge(&self, world: &mut World, leader: usize, from: usize) -> Option<()> {
-        let copy = world.nodes[from].copy.clone();
+        let replica = world.nodes[from].replica.clone();
         let followed = world.nodes[from].followed[leader];
         let node = &mut world.nodes[leader];
-        if copy.voted_term() > node.copy.voted_term() {
-            node.copy.step_down();
+        if replica.voted_term() > node.replica.voted_term() {
+            node.replica.step_down();
             return Some(());
         }
-        let counts = copy.is_in_sync() || self.fault == Fault::CountApart;
+        let counts = replica.is_in_sync() || self.fault == Fault::CountOutOfSync;
         if !counts || node.acknowledged[from] >= followed {
             return None;
         }
@@ -378,7 +378,7 @@ impl Partition {
         let start = node.start();
         let mut told = Vec::new();
         for entry in &node.history {
-            let end = match entry.at.term == node.copy.voted_term() {
+            let end = match entry.at.term == node.replica.voted_term() {
                 true => entry.at.end.to_u64() as usize,
                 // Older changes are committed with the start.
                 false => start,
@@ -397,7 +397,7 @@ impl Partition {
         world.told.extend(told);
     }
 
-    /// Takes away the last change, and what only the page cache had of promises. Returns that change.
+    /// Takes away the last change, and the votes that were only in the page cache. Returns that change.
     fn lose_power(&self, number: usize, node: &mut Node) -> Option<u8> {
         // A vote has synced all changes before it.
         let is_unsynced =
@@ -425,14 +425,14 @@ impl Partition {
         } else {
             State::OutOfSync
         };
-        let mut copy = ReplicaState::restored(durable, position, state, false);
-        copy.note_possible_log_loss();
-        node.copy = copy;
+        let mut replica = ReplicaState::restored(durable, position, state, false);
+        replica.note_possible_log_loss();
+        node.replica = replica;
         node.restart();
         Some(change)
     }
 
-    /// Whether a leader may answer reads from its own copy.
+    /// Whether a leader may answer reads from its own replica.
     fn answers_reads(&self, world: &World, number: usize) -> bool {
         let node = &world.nodes[number];
         let holders = |holds: &dyn Fn(usize) -> bool| {
@@ -443,10 +443,10 @@ impl Partition {
         let started = holders(&|other| node.acknowledged[other] >= start);
         let leased = holders(&|other| match self.leases {
             true => node.leases[other],
-            false => world.nodes[other].copy.voted_term() == node.copy.voted_term(),
+            false => world.nodes[other].replica.voted_term() == node.replica.voted_term(),
         });
         let is_started = self.sets().have_majority(started) || self.fault == Fault::NoStart;
-        node.copy.leads() && is_started && self.sets().have_majority(leased)
+        node.replica.leads() && is_started && self.sets().have_majority(leased)
     }
 
     /// A mistake that a client would notice: a node that may answer reads lacks a change that was told of. The

@@ -1,4 +1,4 @@
-//! When a follower may answer a read from its own copy (F1, F2, F4).
+//! When a follower may answer a read from its own replica (F1, F2, F4).
 
 use coterie_disk::wal::LogOffset;
 
@@ -38,18 +38,18 @@ impl Permit {
         Some(Permit { term, committed })
     }
 
-    /// Returns whether a copy has all that the leader had (F4).
+    /// Returns whether a replica has all that the leader had (F4).
     #[inline]
-    pub fn is_current(&self, copy: &ReplicaState) -> bool {
-        copy.is_in_sync() && copy.voted_term() == self.term
+    pub fn is_current(&self, replica: &ReplicaState) -> bool {
+        replica.is_in_sync() && replica.voted_term() == self.term
     }
 
-    /// Returns whether nothing in a follower's copy can be undone (F2). The replica of a group counts toward a majority only
+    /// Returns whether nothing in a follower's replica can be undone (F2). The replica of a group counts toward a majority only
     /// while it is complete (G4).
     #[inline]
-    pub fn is_committed(&self, copy: &ReplicaState, is_group_complete: bool) -> bool {
+    pub fn is_committed(&self, replica: &ReplicaState, is_group_complete: bool) -> bool {
         coterie_base::test_hooks::inject_bug!(ShowsUncommitted, return true);
-        let position = copy.position();
+        let position = replica.position();
         position.term == self.term
             && match self.committed {
                 Committed::All => is_group_complete || !self.term.is_grouped(),

@@ -1,24 +1,27 @@
-//! A replica's copy of a partition: what it has promised, how far its history goes, and what it takes in next.
+//! The state machine of one replica of a partition: its last vote, its position in the history, and what it accepts next.
 
 use coterie_disk::wal::LogOffset;
 use coterie_protocol::Incarnation;
 
 use crate::{Position, Term};
 
-/// Whether a copy has everything up to its position, and goes on from there.
+/// How a replica's data relates to its position, and to its leader's log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum State {
-    /// It has the changes of its term's leader so far, and takes in the next one.
+    /// *In sync*: it has a prefix of its leader's log, without gaps, and accepts the next change.
     InSync,
-    /// It has everything up to its position. It has missed changes since, or has some that were not chosen.
+    /// *Out of sync*: it has everything up to its position, but accepts no change. It has voted in a later term, has missed
+    /// changes, or has uncommitted ones that the new leader lacks.
     #[default]
     OutOfSync,
-    /// It is being made equal to the copy of this term's leader: parts of it are old, others new.
+    /// *Snapshot transfer*: this term's leader is overwriting the data, so some keys are old and others new. The position says
+    /// what it had before, and it can't lead. A partial resynchronization (R17) and a group's partial replica (G3) use this too.
     SnapshotTransfer(Term),
 }
 
-/// The copy of a partition on one replica, apart from its data. All of it is on the disk, except that the node leads: a node
-/// that restarts does not.
+/// The consensus state of a *replica*, which is one node's copy of a partition. It does not include the data.
+///
+/// All of it is stored on disk, except for the leadership: a node that restarts has to be elected again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ReplicaState {
     voted_term: Term,
@@ -28,20 +31,21 @@ pub struct ReplicaState {
     leads: bool,
 }
 
-/// Standing of a replica's copy, as it comes with a promise.
+/// A replica's *standing*: what it reports with its vote, so that the candidate can [choose](crate::choose) the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Standing {
     /// The last change that it has.
     pub position: Position,
-    /// The term whose leader is filling it; `None` if it is whole.
+    /// The term whose leader is [sending it a snapshot](State::SnapshotTransfer), if any.
     pub snapshot_transfer: Option<Term>,
-    /// Whether it may lack changes that it has acknowledged: its machine went down before they were on the disk.
+    /// *Possible log loss*: it may lack changes that it has acknowledged, for example because its machine lost power before
+    /// they were synced (R11).
     pub may_have_lost_log: bool,
 }
 
 impl Standing {
-    /// Returns whether the copy is a state that the partition once had: it is not being filled, nor has it lost its start
-    /// or been [damaged](ReplicaState::set_damaged).
+    /// Returns whether the replica is *complete*: its data is a state that the partition once had, though perhaps an old one.
+    /// It is not receiving a snapshot, has not lost its first start record, and is not [damaged](ReplicaState::set_damaged).
     pub fn is_complete(&self) -> bool {
         self.snapshot_transfer.is_none() && !self.is_damaged()
     }
@@ -56,11 +60,12 @@ impl Standing {
 /// Refusal of a message of an earlier term. Its sender must not lead any more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outdated {
-    /// The term that was promised since.
+    /// The latest term in which the replica has voted.
     pub voted_term: Term,
 }
 
-/// The first record of a term.
+/// A *start record*: the first record of a term. It names the history that the new leader continues, so that each follower can
+/// tell whether its own is a prefix of that (R4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Start<'h> {
     /// The term, and where the record ends in its leader's log.
@@ -70,19 +75,19 @@ pub struct Start<'h> {
     pub history: &'h [Position],
 }
 
-/// How a copy goes on after the start of a term.
+/// The effect of a start record on a follower.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Joined {
-    /// It is in step, once it has taken in the changes of the start's history from this index on.
+    /// It is in sync once it has applied the changes of [`Start::history`] from this index on.
     InSync(usize),
-    /// It differs from the leader's and has to be filled.
+    /// The record can't bring it in sync, so it has to be resynchronized (R7).
     OutOfSync,
-    /// It had the start already.
+    /// It had the record already, or this term's leader is already resynchronizing it.
     Known,
 }
 
 impl ReplicaState {
-    /// Returns the copy that was stored with these values.
+    /// Returns the state that was stored with these values.
     pub fn restored(
         voted_term: Term,
         position: Position,
@@ -98,7 +103,7 @@ impl ReplicaState {
         }
     }
 
-    /// Returns the highest term promised.
+    /// Returns the highest term in which it has voted.
     pub fn voted_term(&self) -> Term {
         self.voted_term
     }
@@ -123,12 +128,12 @@ impl ReplicaState {
         self.leads
     }
 
-    /// Returns whether it has all changes so far of the term that it has promised, so that it counts for them (R5).
+    /// Returns whether it is in sync in the last term in which it has voted. Only then does it count toward commits (R5).
     pub fn is_in_sync(&self) -> bool {
         self.state == State::InSync && self.position.term == self.voted_term
     }
 
-    /// Returns what it would tell with a promise.
+    /// Returns what it would report with a vote.
     pub fn standing(&self) -> Standing {
         Standing {
             position: self.position,
@@ -140,10 +145,11 @@ impl ReplicaState {
         }
     }
 
-    /// Promises to take in nothing more of earlier terms (R2). The promise must be on the disk before it is told.
+    /// Casts a *vote* in a term: from now on, the replica accepts nothing of earlier terms, so their leaders can't commit with
+    /// its help (R2). The vote must be on disk before it is sent.
     ///
     /// # Errors
-    /// This term or a later one was promised already.
+    /// It has voted in a later term, or this one has begun already.
     pub fn vote_for(&mut self, term: Term) -> Result<Standing, Outdated> {
         // The same candidate may ask again, as long as it has not begun.
         if term < self.voted_term || term <= self.position.term {
@@ -159,16 +165,16 @@ impl ReplicaState {
         Ok(self.standing())
     }
 
-    /// Begins to lead in a term whose start ends there in the own log. A majority has promised it (R3).
+    /// Begins to lead, with a start record at this position of its own log. A majority must have voted in that term (R3).
     pub fn lead(&mut self, start: Position) {
         assert!(
             self.voted_term == start.term && !matches!(self.state, State::SnapshotTransfer(_)),
-            "only a whole copy leads, in the term that it has promised"
+            "a replica leads only in the term of its vote, and not while it receives a snapshot"
         );
         self.position = start;
         self.state = State::InSync;
         self.leads = true;
-        // A majority has promised to go on from this copy.
+        // The election has made this replica's history the partition's, whatever it has lost.
         self.may_have_lost_log = false;
     }
 
@@ -190,15 +196,15 @@ impl ReplicaState {
         self.position.end = self.position.end.max(end);
     }
 
-    /// Stops leading, without a promise to another.
+    /// Stops leading, without voting for another replica.
     pub fn step_down(&mut self) {
         self.leads = false;
     }
 
-    /// Takes in the start of a term (R4). Taking it in is also a promise.
+    /// Accepts the start record of a term (R4), which also counts as a vote in that term.
     ///
     /// # Errors
-    /// A later term was promised.
+    /// It has voted in a later term.
     pub fn follow(&mut self, start: Start<'_>) -> Result<Joined, Outdated> {
         let term = start.position.term;
         if term < self.voted_term {
@@ -211,17 +217,17 @@ impl ReplicaState {
         }
         self.voted_term = term;
         self.leads = false;
-        let is_whole = !matches!(self.state, State::SnapshotTransfer(_));
+        let has_no_transfer = !matches!(self.state, State::SnapshotTransfer(_));
         let known = start.history.iter().position(|at| *at == self.position);
-        match known.filter(|_| is_whole && !self.is_repaired()) {
+        match known.filter(|_| has_no_transfer && !self.is_repaired()) {
             Some(known) => {
                 self.position = start.position;
                 self.state = State::InSync;
-                // It stays short: the start may come for the second time, before changes that the copy has lost.
+                // Possible log loss remains: the start record may be arriving a second time, ahead of the lost changes.
                 Ok(Joined::InSync(known + 1))
             }
             None => {
-                if is_whole {
+                if has_no_transfer {
                     self.state = State::OutOfSync;
                 }
                 Ok(Joined::OutOfSync)
@@ -229,8 +235,8 @@ impl ReplicaState {
         }
     }
 
-    /// Takes in a change of the leader that ends there in its log (R2). Returns whether it has to be applied: not if the copy
-    /// has it already, or is not in step.
+    /// Accepts a change that ends at `end` in the leader's log (R2). Returns whether it has to be applied: not if the replica
+    /// has it already, or is not in sync with that leader.
     pub fn take(&mut self, from: Incarnation, end: LogOffset) -> bool {
         let is_next = self.would_take(from, end);
         if is_next {
@@ -261,15 +267,15 @@ impl ReplicaState {
         self.position = self.position.max(complete);
     }
 
-    /// Returns whether the leader of this term is filling the copy, as far as is known here.
+    /// Returns whether it is receiving a snapshot from the leader of this term, as far as is known here.
     pub fn is_receiving_snapshot_in(&self, term: Term) -> bool {
         self.state == State::SnapshotTransfer(term) && self.voted_term == term
     }
 
-    /// Begins to make the copy equal to that of a term's leader, in pieces (R7). Like its start, that is also a promise.
+    /// Begins to receive a snapshot from a term's leader (R7). Like accepting its start record, that counts as a vote.
     ///
     /// # Errors
-    /// A later term was promised, or the copy is in step: its leader counts it already.
+    /// It has voted in a later term, or is in sync in this one, so that the leader counts it toward commits already.
     pub fn fill(&mut self, term: Term) -> Result<(), Outdated> {
         if term < self.voted_term || term == self.voted_term && self.is_in_sync() {
             return Err(Outdated {
@@ -282,8 +288,8 @@ impl ReplicaState {
         Ok(())
     }
 
-    /// Ends the filling: the copy has everything up to this position. Returns whether it does: not if it was begun again for
-    /// another leader.
+    /// Ends the snapshot transfer, which leaves the replica in sync at this position. Returns `false`, and changes nothing, if
+    /// it has voted in another term or begun another leader's transfer since.
     pub fn filled(&mut self, position: Position) -> bool {
         let is_it = self.state == State::SnapshotTransfer(position.term)
             && self.voted_term == position.term;
@@ -300,8 +306,10 @@ impl ReplicaState {
         self.may_have_lost_log = true;
     }
 
-    /// Records that a repair has cut the log (R11). A checkpoint may have parts of the changes that are gone, so the copy equals
-    /// no other, and has to be filled. It gets an odd position just before its own: no record ends there.
+    /// Marks the replica as *damaged*: a repair has cut its log, so it may have lost even synced records (R11).
+    ///
+    /// A checkpoint may have parts of the changes that are gone, so the replica equals no other, and needs a snapshot. It gets
+    /// the odd offset just before its own, at which no record ends.
     pub fn set_damaged(&mut self) {
         self.note_possible_log_loss();
         self.miss();
@@ -310,22 +318,24 @@ impl ReplicaState {
         }
     }
 
-    /// Returns whether it is [damaged](Self::set_damaged), and not merely rolled back. Another copy at its position may differ.
+    /// Returns whether it is [damaged](Self::set_damaged), and not merely rolled back. Another replica at its position may differ.
     fn is_repaired(&self) -> bool {
         let is_odd = self.position.intact().end.to_u64() & 1 == 1;
         self.may_have_lost_log && is_odd
     }
 
-    /// Records that the data directory may be an earlier state (R11). The copy counts as a damaged one, but its own history
-    /// still leads to it, so its odd position is one that [`Position::intact`] can tell from the other.
+    /// Marks the replica as *rolled back*: its data directory may be an earlier state, such as a restored disk image (R11).
+    ///
+    /// It votes as a damaged replica does, but its data still matches its history. So it gets a different odd offset, from which
+    /// [`Position::intact`] recovers the real one.
     pub fn set_rolled_back(&mut self) {
         let marked = self.position.rolled_back();
         self.set_damaged();
         self.position = marked.unwrap_or(self.position);
     }
 
-    /// Lets a half-filled copy stand for election, since its source may be lost for good. It ranks below every complete
-    /// copy, and its odd position, made from the node's incarnation, equals no other.
+    /// Lets a replica with a partial snapshot stand for election, since the sender may be lost for good. It ranks below every
+    /// complete replica, and its odd position, made from the node's incarnation, equals no other.
     pub fn abandon_snapshot_transfer(&mut self, own: Incarnation) {
         self.position = Position::new(Term::ZERO, LogOffset::from_u64(u64::from(own.0) << 1 | 1));
         self.state = State::OutOfSync;
@@ -344,20 +354,21 @@ impl ReplicaState {
 mod tests {
     use super::*;
 
-    /// Returns how a copy takes the start of a leader that had the same position and the same loss.
+    /// Returns the effect on a replica of the start record of a leader that had the same position and the same loss.
     fn join_after(loss: fn(&mut ReplicaState)) -> Joined {
         let (term, end) = (Term::ZERO.next(Incarnation(1)), LogOffset::from_u64(64));
-        let mut copy = ReplicaState::restored(term, Position::new(term, end), State::InSync, false);
-        loss(&mut copy);
+        let mut replica =
+            ReplicaState::restored(term, Position::new(term, end), State::InSync, false);
+        loss(&mut replica);
         let start = Start {
             position: Position::new(term.next(Incarnation(2)), end),
-            history: &[copy.position()],
+            history: &[replica.position()],
         };
-        copy.follow(start).unwrap()
+        replica.follow(start).unwrap()
     }
 
     #[test]
-    fn only_a_repaired_copy_differs_from_another_at_its_position() {
+    fn only_a_repaired_replica_differs_from_another_at_its_position() {
         assert_eq!(join_after(ReplicaState::set_damaged), Joined::OutOfSync);
         assert_eq!(join_after(ReplicaState::set_rolled_back), Joined::InSync(1));
         assert_eq!(

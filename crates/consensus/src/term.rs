@@ -77,8 +77,8 @@ impl fmt::Debug for Term {
     }
 }
 
-/// The last change of a copy: the term in which it was made, and where it ends in the log of that term's leader. Copies at
-/// the same position have the same history.
+/// The last change of a replica: the term in which it was made, and where it ends in the log of that term's leader. Replicas at
+/// the same position have the same history. Positions compare by term first, and a higher one is more up to date.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Position {
     /// The term.
@@ -87,7 +87,7 @@ pub struct Position {
     pub end: LogOffset,
 }
 
-/// Distance of a rolled-back copy's position from the end of its last record. A damaged copy's is 1.
+/// Distance of a rolled-back replica's position from the end of its last record. A damaged replica's is 1.
 const ROLLED_BACK_BY: u64 = 3;
 
 impl Position {
@@ -102,7 +102,7 @@ impl Position {
         Position { term, end }
     }
 
-    /// Returns the odd position that stands for this one in a copy that was rolled back; `None` if no record ends here.
+    /// Returns the odd position that stands for this one in a replica that was rolled back; `None` if no record ends here.
     pub(super) fn rolled_back(self) -> Option<Position> {
         let end = self.intact().end.to_u64();
         let marked = end.checked_sub(ROLLED_BACK_BY)?;
@@ -110,7 +110,7 @@ impl Position {
             .then(|| Position::new(self.term, LogOffset::from_u64(marked)))
     }
 
-    /// Returns the position in the history: the same, unless it is that of a copy that was
+    /// Returns the position in the history: the same, unless it is that of a replica that was
     /// [rolled back](super::ReplicaState::set_rolled_back).
     pub fn intact(self) -> Position {
         let end = self.end.to_u64().saturating_add(ROLLED_BACK_BY);

@@ -54,7 +54,7 @@ pub struct Figures {
     pub version: String,
     process_id: Option<u32>,
     http_port: Option<u16>,
-    /// Whether it still waits for a copy of some partition.
+    /// Whether it still waits for the data of some partition.
     awaits_data: bool,
     pub memory_bytes: usize,
     /// The lowest of `maxmemory`, the container's limit and the machine's memory.

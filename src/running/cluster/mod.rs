@@ -4,9 +4,9 @@
 //! requests never involve other nodes.
 
 mod agreement;
+mod awaited_data;
 mod eviction;
 mod file_reports;
-mod filling;
 mod handler;
 mod healing;
 mod introduction;

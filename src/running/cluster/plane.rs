@@ -20,9 +20,9 @@ impl DataPlane for Plane {
         Box::pin(async move {
             replication.reached(since).await;
             replication.in_sync(partition).await;
-            // The copy has the leader's damage, and the replica that leaves may have the only intact values.
+            // The new replica has the leader's damage, and the replica that leaves may have the only intact values.
             replication.repair_partition(partition).await;
-            // After this step, nothing would empty a copy of an earlier move that a power loss brings back.
+            // After this step, nothing would empty a replica from an earlier move if a power loss brought it back.
             let log = replication.engine.log();
             log.wait_until_synced(log.appended()).await;
             if !replication.engine.has_eventual_databases(partition) {

@@ -39,7 +39,7 @@ pub(super) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
     });
 }
 
-/// Makes the files of a member whole. It blocks the runtime for its I/O, which serves nothing else yet.
+/// Restores the damaged topology files of a member. It blocks the runtime for its I/O, which serves nothing else yet.
 pub(super) async fn restore(
     dispatch: &Dispatch,
     transport: &Arc<Transport>,

@@ -12,7 +12,7 @@ use coterie_executor::messaging::messages;
 use coterie_replication::{Replication, Task};
 
 use super::{
-    ClusterNode, agreement, file_reports, filling, healing, introduction, layout, log_ends,
+    ClusterNode, agreement, awaited_data, file_reports, healing, introduction, layout, log_ends,
     metadata_lease, namesakes, ports, recorded_replies, removal, search, secrets, stretch,
 };
 use crate::running::background;
@@ -53,7 +53,7 @@ impl Upkeep {
         self.keep("overfull-replica", |it| {
             super::overfull::report(it.cluster.node(), it.replication)
         });
-        self.keep("replica-sync", filling::watch_replicas);
+        self.keep("replica-sync", awaited_data::watch_replicas);
         self.keep("layout-log", layout::log_changes);
         self.keep("first-leader-zone", stretch::store_leader_zone);
         self.keep("log-progress", follow_log);

@@ -1,4 +1,4 @@
-//! A group keeps its transactions whole, unless one of its rules is broken.
+//! A group keeps its transactions atomic, unless one of its rules is broken.
 
 use super::{
     InjectedBug, SHORTEST_TIMEOUT, Verdict, WAITS, World, few_seeds, is_found_by, simulate,

@@ -35,8 +35,8 @@ fn a_lost_node_is_replaced_with_few_copies() {
 
 #[test]
 fn faults_in_two_replica_sets_leave_a_serializable_history() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run: Run = |seed, bug| {
+        simulate(seed, bug, || {
             let (world, _) = World::grown(6, 4, SHORTEST_TIMEOUT);
             world.run_transactions(Layouts::Sharded)
         })
@@ -46,8 +46,8 @@ fn faults_in_two_replica_sets_leave_a_serializable_history() {
 
 #[test]
 fn a_request_at_any_node_wakes_the_followers_of_a_frozen_leader() {
-    let run: Run = |seed, flaw| {
-        simulate(seed, flaw, || {
+    let run: Run = |seed, bug| {
+        simulate(seed, bug, || {
             grown(9, 8).0.run_first_request(Fault::Freeze, 0, 320)
         })
     };

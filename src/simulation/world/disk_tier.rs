@@ -44,7 +44,7 @@ impl World {
     /// Damages values on one or two replicas at a time, while clients change them. No term may end because of that.
     pub fn run_damage(mut self) -> Result<Vec<Call>, String> {
         self.warm_up()?;
-        // On slow links, a replica can miss a contested first term and be filled. Only damage must cause no such copy.
+        // On slow links, a replica can miss a contested first term and get a snapshot. Only damage must cause no such transfer.
         for machine in 0..3 {
             let resyncs = &self.running(machine).replication.linearizable.resyncs;
             resyncs.full.store(0, std::sync::atomic::Ordering::Relaxed);

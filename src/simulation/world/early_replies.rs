@@ -73,7 +73,7 @@ impl World {
     /// The origin lags behind the leader's log, so the other follower has to commit its write (E5).
     pub fn run_write_through_lagging_origin(mut self) -> Verdict {
         let [_, origin, _] = self.roles()?;
-        // It takes in no batch of an epoch that it does not know.
+        // It accepts no batch of an epoch that it does not know.
         self.consensus.change_unused_policy();
         self.inform_all_but(origin, self.now + 200);
         self.pass(10)?;

@@ -96,18 +96,18 @@ impl World {
         let id = PartitionId(0);
         let replicas = &self.consensus.topology.placement(id).replicas;
         let [leader, voter] = [0, 2].map(|at| machine_of(replicas[at]));
-        let copy_at = |world: &World, machine| world.running(machine).node.engine.replica_of(id);
-        let earlier = copy_at(&self, voter).voted_term();
+        let replica_at = |world: &World, machine| world.running(machine).node.engine.replica_of(id);
+        let earlier = replica_at(&self, voter).voted_term();
         let (vote, process) = (earlier.next_grouped(earlier.leader()), self.running(voter));
-        let vote_for = async { process.node.engine.vote_for(id, vote) };
-        process.runtime.block_on(vote_for).expect("a later term");
+        let voting = async { process.node.engine.vote_for(id, vote) };
+        process.runtime.block_on(voting).expect("a later term");
         for _ in 0..2000 {
-            if !copy_at(&self, leader).leads() {
+            if !replica_at(&self, leader).leads() {
                 self.network.path(voter, leader).cut_until = self.now + 2;
             }
             self.step()?;
         }
-        if copy_at(&self, leader).position().term < vote {
+        if replica_at(&self, leader).position().term < vote {
             return Err("stuck: the leader stays below a replica's vote".to_owned());
         }
         self.finish()

@@ -85,7 +85,7 @@ fn checksum(store: &Store, id: PartitionId) -> Checksum {
             .into_iter()
             .flat_map(|it| it.iter())
         {
-            sum.add(Checksum::try_of_entry(database, entry, 0).expect("the shelves are readable"));
+            sum.add(Checksum::try_of_entry(database, entry, 0).expect("the pages are readable"));
         }
     }
     sum

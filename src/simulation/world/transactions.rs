@@ -96,7 +96,7 @@ impl World {
     }
 
     fn compare_copies(&mut self, bank: &Bank) -> Result<(), String> {
-        // A read of a copy may wait for the disk.
+        // A read of a replica may wait for the disk.
         self.machines
             .iter_mut()
             .flat_map(|it| &mut it.process)
@@ -107,9 +107,9 @@ impl World {
                 .holders(self.partition_of(key))
                 .map(|it| read_copy(it, &read))
                 .collect();
-            let values = values.ok_or_else(|| format!("held: a copy of {key} can't be read"))?;
+            let values = values.ok_or_else(|| format!("held: a replica of {key} can't be read"))?;
             if values.iter().any(|value| *value != values[0]) {
-                return Err(format!("unequal: the copies of {key}"));
+                return Err(format!("unequal: the replicas of {key}"));
             }
         }
         Ok(())
@@ -130,7 +130,7 @@ async fn transact(Visitor { machine, node, .. }: Visitor, books: Shared, seed: O
     tracing::debug!(is_committed, "transaction {id} ends");
 }
 
-/// Reads the node's own copy of a key.
+/// Reads a key from the node's own replica.
 fn read_copy(process: &Process, words: &[String]) -> Option<OwnedFrame> {
     let request = OwnedRequest::new(words);
     let read = clients::read_copy(&process.node, RespVersion::Resp2, &request);

@@ -18,7 +18,7 @@ use super::Condvar;
 /// Most preemptions at unlucky places that the second scheduler aims at.
 const DEPTH: usize = 4;
 
-/// A mistake that a test plants, to show that it would be found.
+/// A bug that a test injects, to show that it would be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InjectedBug {
     /// The stored mark stays up when a record has to wait in memory for its segment.

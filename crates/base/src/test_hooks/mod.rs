@@ -1,4 +1,4 @@
-//! Sockets, threads, chance and limits, which tests replace.
+//! Test hooks: the sockets, threads, randomness and limits that tests replace.
 //!
 //! Tokio's `select!` and `watch` are among them because they choose at random, and stable tokio takes no seed.
 //!
@@ -125,7 +125,7 @@ impl Limit {
     }
 }
 
-/// Breaks a rule if a simulation has planted this flaw, to show that it would be found.
+/// Breaks a rule if a simulation has injected this bug, to show that it would be found.
 #[cfg(feature = "testing")]
 #[macro_export]
 macro_rules! inject_bug {

@@ -1,4 +1,4 @@
-//! Time, chance and the planted flaw of the simulation that runs on this thread, if one does.
+//! The clocks, randomness and injected bug of the simulation that runs on this thread, if one does.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -13,17 +13,17 @@ use super::{FastPath, TcpStream};
 /// A way to break a rule of `crates/consensus/README.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InjectedBug {
-    /// R1: a follower changes its copy by itself.
+    /// R1: a follower changes its replica by itself.
     FollowerWrites,
-    /// R2: a promise is told before it is on the disk.
+    /// R2: a vote is sent before it is on disk.
     UnsyncedVote,
     /// R2: a candidate that has lost its own vote is not told of it.
     HidesLostVote,
-    /// R3: a candidate leads although another replica has a better copy.
+    /// R3: a candidate leads although another voter is more up to date.
     WorseCopyLeads,
-    /// R4: a copy joins a term without the changes that its start brings.
+    /// R4: a replica joins a term without the changes in its start record.
     StartWithoutChanges,
-    /// R5: a copy counts that is not in step.
+    /// R5: an out-of-sync replica counts toward commits.
     CountsCopyApart,
     /// R5: a read in a stretched cluster does not wait for the commit of its key.
     ReadsUncommitted,
@@ -31,7 +31,7 @@ pub enum InjectedBug {
     IgnoresHigherTerm,
     /// R6: a deposed leader campaigns for a term below the one that has deposed it.
     ForgetsHigherTerm,
-    /// R7: a copy counts as filled without having taken the pieces.
+    /// R7: a replica ends a snapshot transfer without having applied the chunks.
     SnapshotWithoutChunks,
     /// R17: a replica that catches up misses the changes of earlier terms.
     ReplaysOnlyCurrentTerm,
@@ -47,7 +47,7 @@ pub enum InjectedBug {
     ResumesWithoutDivergedKeys,
     /// R8: a leader answers reads without a lease.
     ReadsWithoutLease,
-    /// R9: a node promises while its lease to another one lasts.
+    /// R9: a node votes while a lease that it has granted to another one lasts.
     VotesDuringLease,
     /// R9: a node keeps to an extended lease only as long as to an ordinary one.
     IgnoresLeaseExtension,
@@ -55,15 +55,15 @@ pub enum InjectedBug {
     ForgetsLeaseExtension,
     /// R10: a record does not note its request.
     ForgetsOperation,
-    /// R11: a copy counts as whole after a power loss.
+    /// R11: a replica does not report possible log loss after a power loss.
     HidesLostTail,
     /// R11: replicas with possible log loss elect a leader without the others.
     ShortMajorityElects,
-    /// R11: a node that has lost all it knew of its copies merges them, as versions before leaders did.
+    /// R11: a node that has lost the consensus state of its replicas merges them, as versions before leaders did.
     TakesCrashForOldVersion,
     /// R12: the new replicas decide alone while a partition moves.
     NewSetDecidesAlone,
-    /// R12: a copy is brought in step by batches of a move that was rolled back.
+    /// R12: a replica is brought in sync by batches of a move that was rolled back.
     TakesEarlierMove,
 
     /// R13: a node that returns is not given its partitions back.

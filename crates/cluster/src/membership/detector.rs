@@ -58,6 +58,7 @@ const fn count(value: usize) -> NonZeroUsize {
 
 /// Identity of one run of a node in SWIM. The incarnation is higher than in all earlier runs, so that a restarted node
 /// supersedes what others knew of it. It also grows when the node has to refute that it is down.
+/// This is SWIM's own counter, not the [`Incarnation`](coterie_protocol::Incarnation) of the node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Identity {
     node: NodeId,

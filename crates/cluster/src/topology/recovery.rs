@@ -103,7 +103,7 @@ impl Topology {
 struct Replicas {
     /// The sets that vote (R12).
     sets: Sets,
-    /// The surviving replicas, each with its bit in the sets. Those that a migration is still filling are in no set.
+    /// The surviving replicas, each with its bit in the sets. Those to which a migration is still copying data are in no set.
     surviving: Vec<(NodeId, NodeSet, Standing)>,
 }
 

@@ -1,4 +1,4 @@
-//! A lasting connection to one peer. This node opens it, and opens it again when it breaks.
+//! A persistent connection to one peer. This node opens it, and opens it again when it breaks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

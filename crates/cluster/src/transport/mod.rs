@@ -1,4 +1,4 @@
-//! Transport between nodes: lasting connections (links), calls with replies, and signed datagrams.
+//! Transport between nodes: persistent connections (links), calls with replies, and signed datagrams.
 //!
 //! The wire format is documented in [`coterie_protocol::internal`]. The transport has a thread of its own, `cluster`,
 //! so that a node that is busy with clients still answers its peers. `threads.rs` tells when a worker stands in for it.

@@ -8,22 +8,21 @@ impl Partition {
     pub(super) fn is_enabled(&self, world: &World, action: &Action) -> bool {
         let nodes = &world.nodes;
         match *action {
-            Action::Deliver(node, Message::Vote { term, from, .. }) => nodes[node]
-                .candidate
-                .as_ref()
-                .is_some_and(|(own, promises)| {
-                    *own == term && promises.iter().all(|it| it.node != bit(from))
-                }),
+            Action::Deliver(node, Message::Vote { term, from, .. }) => {
+                nodes[node].candidate.as_ref().is_some_and(|(own, votes)| {
+                    *own == term && votes.iter().all(|it| it.node != bit(from))
+                })
+            }
             Action::Read(node) => self.answers_reads(world, node),
             Action::Follow(node, from) => nodes[node].followed[from] < nodes[from].log.len(),
-            Action::Fill(leader, node) => {
+            Action::TransferSnapshot(leader, node) => {
                 nodes[node].followed[leader] == nodes[leader].log.len()
-                    && !nodes[node].copy.is_in_sync()
-                    && nodes[node].copy.voted_term() <= nodes[leader].copy.voted_term()
+                    && !nodes[node].replica.is_in_sync()
+                    && nodes[node].replica.voted_term() <= nodes[leader].replica.voted_term()
             }
             // A node knows whom it follows, and tells the leader that it does.
             Action::Lend(node, leader) => {
-                nodes[node].copy.voted_term() == nodes[leader].copy.voted_term()
+                nodes[node].replica.voted_term() == nodes[leader].replica.voted_term()
             }
             _ => true,
         }
@@ -37,7 +36,10 @@ impl Partition {
         match *action {
             Action::Campaign(node) => {
                 world.takeovers += 1;
-                let term = world.nodes[node].copy.voted_term().next(incarnation(node));
+                let term = world.nodes[node]
+                    .replica
+                    .voted_term()
+                    .next(incarnation(node));
                 let vote = self.vote_for(&mut world, node, term)?;
                 world.nodes[node].candidate = Some((term, vec![vote]));
                 world.network.insert(Message::Prepare { term, from: node });
@@ -57,31 +59,33 @@ impl Partition {
             }
             Action::Deliver(node, Message::Vote { place, .. }) => {
                 let vote = world.votes[place];
-                let (_, promises) = world.nodes[node].candidate.as_mut()?;
-                promises.push(vote);
+                let (_, votes) = world.nodes[node].candidate.as_mut()?;
+                votes.push(vote);
                 self.begin(&mut world, node);
             }
             Action::Write(node) => {
                 world.writes += 1;
                 let change = world.writes;
                 let node = &mut world.nodes[node];
-                let term = node.copy.voted_term();
+                let term = node.replica.voted_term();
                 node.log.push((term, Record::Change(change)));
                 let at = Position::new(term, node.end());
-                node.copy.wrote(at.end);
+                node.replica.wrote(at.end);
                 let change = Some(change);
                 node.history.push(Entry { at, change });
             }
             Action::Read(node) => {
                 let node = &world.nodes[node];
-                let term = node.copy.voted_term();
+                let term = node.replica.voted_term();
                 let before = node.history.iter().filter(|entry| entry.at.term < term);
                 world.told.extend(before.filter_map(|entry| entry.change));
             }
             Action::EarlyReply(step) => self.reply(&mut world, step)?,
             Action::FollowerRead(step) => self.read(&mut world, step)?,
             Action::Follow(node, from) => self.follow(&mut world, node, from)?,
-            Action::Fill(leader, node) => Self::fill(&mut world, leader, node)?,
+            Action::TransferSnapshot(leader, node) => {
+                Self::transfer_snapshot(&mut world, leader, node)?
+            }
             Action::Acknowledge(leader, from) => self.acknowledge(&mut world, leader, from)?,
             Action::Lend(node, leader) => {
                 world.nodes[node].lease = Some(leader);
@@ -100,7 +104,7 @@ impl Partition {
             }
             Action::IdlePowerLoss(node) => {
                 world.losses += 1;
-                world.nodes[node].copy.note_possible_log_loss();
+                world.nodes[node].replica.note_possible_log_loss();
                 world.nodes[node].restart();
             }
         }
@@ -121,10 +125,11 @@ impl Partition {
             );
         }
         for (number, node) in world.nodes.iter().enumerate() {
-            if world.takeovers < self.takeovers && !node.copy.leads() {
+            if world.takeovers < self.takeovers && !node.replica.leads() {
                 actions.push(Action::Campaign(number));
             }
-            if world.restarts < self.restarts && (node.copy.leads() || node.candidate.is_some()) {
+            if world.restarts < self.restarts && (node.replica.leads() || node.candidate.is_some())
+            {
                 actions.push(Action::Restart(number));
             }
             if world.losses < self.losses {
@@ -141,8 +146,8 @@ impl Partition {
             }
             for other in (0..self.nodes).filter(|other| *other != number) {
                 actions.push(Action::Follow(number, other));
-                if node.copy.leads() {
-                    actions.push(Action::Fill(number, other));
+                if node.replica.leads() {
+                    actions.push(Action::TransferSnapshot(number, other));
                     actions.push(Action::Acknowledge(number, other));
                     if !self.leases {
                         continue;
@@ -157,10 +162,10 @@ impl Partition {
                     }
                 }
             }
-            if node.copy.leads() {
+            if node.replica.leads() {
                 actions.push(Action::Read(number));
             }
-            if node.copy.leads() && world.writes < self.writes {
+            if node.replica.leads() && world.writes < self.writes {
                 actions.push(Action::Write(number));
             }
         }

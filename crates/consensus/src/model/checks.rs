@@ -139,7 +139,7 @@ impl Scene {
             writes: 3,
             takeovers: 0,
             restarts: 0,
-            losses: u8::from(matches!(fault, Fault::ForgetVote | Fault::CountShort)),
+            losses: u8::from(matches!(fault, Fault::ForgetVote | Fault::CountLogLoss)),
             ..BOUNDS
         };
         Scene {
@@ -154,25 +154,25 @@ impl Scene {
         self
     }
 
-    /// Has a node lead, with the promise of another.
+    /// Has a node lead, with the vote of another.
     fn elect(self, node: usize, by: usize) -> Self {
         self.elect_by(node, &[by])
     }
 
     fn elect_by(mut self, node: usize, voters: &[usize]) -> Self {
         self = self.step(Action::Campaign(node));
-        let term = self.world.nodes[node].copy.voted_term();
+        let term = self.world.nodes[node].replica.voted_term();
         for &by in voters {
             self = self.step(Action::Deliver(by, Message::Prepare { term, from: node }));
             let is_its = |it: &&Message| matches!(it, Message::Vote { term: of, from, .. } if (*of, *from) == (term, by));
-            let vote_for = self
+            let vote = self
                 .world
                 .network
                 .iter()
                 .find(is_its)
-                .expect("a promise")
+                .expect("a vote")
                 .clone();
-            self = self.step(Action::Deliver(node, vote_for));
+            self = self.step(Action::Deliver(node, vote));
         }
         self
     }
@@ -182,7 +182,7 @@ impl Scene {
         while self.world.nodes[node].followed[leader] < self.world.nodes[leader].log.len() {
             self = self.step(Action::Follow(node, leader));
         }
-        match self.world.nodes[node].copy.is_in_sync() {
+        match self.world.nodes[node].replica.is_in_sync() {
             true => self.step(Action::Acknowledge(leader, node)),
             false => self,
         }
@@ -206,7 +206,7 @@ impl Scene {
 fn every_broken_rule_is_noticed() {
     type Play = fn(Scene) -> Scene;
     let cases: [(Fault, Play, u8, u8); 7] = [
-        (Fault::AnyCopy, |scene| scene.elect(0, 1), 1, 1),
+        (Fault::AnyReplica, |scene| scene.elect(0, 1), 1, 1),
         // A change that only the leader has is read, and gone with it.
         (
             Fault::NoStart,
@@ -215,7 +215,7 @@ fn every_broken_rule_is_noticed() {
             0,
         ),
         (
-            Fault::CountApart,
+            Fault::CountOutOfSync,
             |scene| scene.elect(0, 1).step(Action::Write(0)).elect(1, 2),
             1,
             1,
@@ -226,18 +226,18 @@ fn every_broken_rule_is_noticed() {
             1,
             1,
         ),
-        // The second has what was told and a change more, and is filled by the third when that one goes.
+        // The second has the committed change and one more, and is receiving a snapshot from the third when that one fails.
         (
-            Fault::CountFilling,
+            Fault::CountSnapshotTransfer,
             |scene| {
                 let scene = scene.elect(1, 2).step(Action::Write(1)).follow(2, 1);
                 let scene = scene.step(Action::Write(1)).elect(2, 0).follow(1, 2);
-                scene.step(Action::Fill(2, 1))
+                scene.step(Action::TransferSnapshot(2, 1))
             },
             1,
             0,
         ),
-        (Fault::CountShort, |scene| scene.elect(0, 1), 1, 1),
+        (Fault::CountLogLoss, |scene| scene.elect(0, 1), 1, 1),
         (Fault::IgnoreLease, |scene| scene.elect(0, 1), 1, 1),
     ];
     for (fault, play, takeovers, writes) in cases {
@@ -266,7 +266,7 @@ fn one_power_loss_loses_nothing() {
         scene.step(Action::Campaign(0))
     };
     for (fault, play) in [
-        (Fault::CountShortMajority, second_reboots),
+        (Fault::CountLogLossMajority, second_reboots),
         (Fault::VouchAfterVote, deposed),
     ] {
         let can_fail = |fault| {

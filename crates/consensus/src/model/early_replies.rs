@@ -35,8 +35,9 @@ impl Partition {
         if world.replies.in_stream.is_some() {
             return vec![Step::Receive];
         }
-        let may_send =
-            |it: &usize| world.replies.sent < self.early_replies && world.nodes[*it].copy.leads();
+        let may_send = |it: &usize| {
+            world.replies.sent < self.early_replies && world.nodes[*it].replica.leads()
+        };
         let sends = |leader| {
             let origins = (0..self.nodes).filter(move |it| *it != leader);
             origins.map(move |origin| Step::Send { leader, origin })
@@ -68,7 +69,7 @@ impl Partition {
         let origin = &world.nodes[reply.origin];
         let has_arrived = origin.followed[reply.leader] >= reply.offset;
         (has_arrived || self.fault == Fault::ReplyOvertakesLog).then_some(())?;
-        if reply.permit.is_current(&origin.copy) || self.fault == Fault::ReleasesOutOfSync {
+        if reply.permit.is_current(&origin.replica) || self.fault == Fault::ReleasesOutOfSync {
             world.replies.released += 1;
             world.told.extend(reply.shown);
         }

@@ -42,7 +42,7 @@ enum Bug {
     HidesGap,
     /// A partition that has voted is not marked when the resynchronization of another ends (G3).
     HidesVoteAtResync,
-    /// Nor when another takes in the start (G3).
+    /// Nor when another accepts the start record (G3).
     HidesVoteAtStart,
     /// A partial replica votes for any candidate (G3).
     DefendsNothing,
@@ -58,7 +58,7 @@ enum Action {
     Elect(usize, Option<usize>, Partitions),
     Write(usize, Partitions),
     Dissolve(usize),
-    /// A node takes in the next record of another's log.
+    /// A node applies the next record of another's log.
     Follow(usize, usize),
     /// A node begins or ends the resynchronization from a leader, of a partition.
     Resync(usize, usize, usize),
@@ -80,7 +80,7 @@ enum Record {
 
 #[derive(Clone, Hash, Debug, Default)]
 struct Node {
-    copies: [ReplicaState; 2],
+    replicas: [ReplicaState; 2],
     /// Nothing during a resynchronization: that is the worst case, whether it is partial or full.
     data: [Transactions; 2],
     /// A record ends at its index plus one.
@@ -103,7 +103,7 @@ struct Memory {
 
 impl Node {
     fn standings(&self) -> [Standing; 2] {
-        self.copies.each_ref().map(ReplicaState::standing)
+        self.replicas.each_ref().map(ReplicaState::standing)
     }
 
     fn append(&mut self, partitions: Partitions, record: Record) -> LogOffset {
@@ -113,15 +113,16 @@ impl Node {
 
     /// Returns whether it leads a partition in a term whose start is committed.
     fn is_ready(&self, id: usize) -> bool {
-        self.copies[id].leads() && self.memory.committed[id].term == self.copies[id].voted_term()
+        self.replicas[id].leads()
+            && self.memory.committed[id].term == self.replicas[id].voted_term()
     }
 
     fn leads_group(&self) -> bool {
-        self.is_ready(0) && self.is_ready(1) && self.copies[0].voted_term().is_grouped()
+        self.is_ready(0) && self.is_ready(1) && self.replicas[0].voted_term().is_grouped()
     }
 
     fn step_down(&mut self) {
-        self.copies.iter_mut().for_each(ReplicaState::step_down);
+        self.replicas.iter_mut().for_each(ReplicaState::step_down);
     }
 
     fn restart(&mut self) {
@@ -130,23 +131,26 @@ impl Node {
     }
 
     fn give_way(&mut self, id: usize, next: Term) {
-        let term = self.copies[id].voted_term();
-        if self.copies[id].leads() && term.is_grouped() && term < next {
+        let term = self.replicas[id].voted_term();
+        if self.replicas[id].leads() && term.is_grouped() && term < next {
             self.step_down();
         }
     }
 
     fn vote_for(&mut self, id: usize, next: Term, bug: Option<Bug>) {
         self.give_way(id, next);
-        let term = self.copies[id].voted_term();
+        let term = self.replicas[id].voted_term();
         if term < next
-            && group::follows(&self.copies[id], term)
+            && group::follows(&self.replicas[id], term)
             && bug != Some(Bug::FollowsAfterVote)
         {
-            let following = self.copies.iter_mut().filter(|it| group::follows(it, term));
+            let following = self
+                .replicas
+                .iter_mut()
+                .filter(|it| group::follows(it, term));
             following.for_each(ReplicaState::miss);
         }
-        let _ = self.copies[id].vote_for(next);
+        let _ = self.replicas[id].vote_for(next);
     }
 
     fn vote(&self, id: usize, bug: Option<Bug>) -> Standing {
@@ -167,12 +171,12 @@ impl Node {
         }
     }
 
-    /// Takes in a start. It carries the missing changes of partition 0, whereas those of partition 1 are too large.
+    /// Accepts a start record. It carries the missing changes of partition 0, whereas those of partition 1 are too large.
     fn join(&mut self, id: usize, position: Position, (after, data): (Position, Transactions)) {
-        let own = self.copies[id].position();
+        let own = self.replicas[id].position();
         let is_carried = id == 0 && own.term == after.term && own < after;
         let history = &[own, after][usize::from(!is_carried)..];
-        let Ok(joined) = self.copies[id].follow(Start { position, history }) else {
+        let Ok(joined) = self.replicas[id].follow(Start { position, history }) else {
             return;
         };
         self.memory.begun[id] = position.term;
@@ -184,7 +188,7 @@ impl Node {
     fn mark_behind(&mut self, term: Term) {
         let complete = group::standing(&self.standings()).position;
         let behind = self
-            .copies
+            .replicas
             .iter_mut()
             .filter(|it| group::is_behind(it, term));
         behind.for_each(|it| it.fall_behind(complete));
@@ -254,7 +258,7 @@ impl World {
         let votes = voters.flat_map(|it| partitions.iter().map(move |id| (it, *id)));
         let voted_term = votes
             .clone()
-            .map(|(it, id)| self.nodes[it].copies[id].voted_term());
+            .map(|(it, id)| self.nodes[it].replicas[id].voted_term());
         let next = if partitions == BOTH {
             Term::next_grouped
         } else {
@@ -263,10 +267,10 @@ impl World {
         let term = next(voted_term.max().unwrap_or_default(), incarnation(node));
         votes.for_each(|(it, id)| self.nodes[it].vote_for(id, term, self.bug));
         let node = &mut self.nodes[node];
-        let before = [0, 1].map(|id| (node.copies[id].position(), node.data[id]));
+        let before = [0, 1].map(|id| (node.replicas[id].position(), node.data[id]));
         let end = node.append(partitions, Record::Start(term, before));
         for &id in partitions {
-            node.copies[id].lead(Position::new(term, end));
+            node.replicas[id].lead(Position::new(term, end));
             node.memory.begun[id] = term;
             self.latest[id] = (term, node.data[id]);
         }
@@ -279,10 +283,10 @@ impl World {
         );
         let end = node.append(partitions, Record::Change(transaction));
         for &id in partitions {
-            node.copies[id].wrote(end);
+            node.replicas[id].wrote(end);
             node.data[id] |= transaction;
             self.written[id] |= transaction;
-            if self.latest[id].0 == node.copies[id].voted_term() {
+            if self.latest[id].0 == node.replicas[id].voted_term() {
                 self.latest[id].1 = node.data[id];
             }
         }
@@ -295,7 +299,7 @@ impl World {
             .copied()
     }
 
-    /// Takes in sections of the next record.
+    /// Applies sections of the next record.
     fn take(&mut self, node: usize, from: usize, (partitions, record): (Partitions, Record)) {
         let node = &mut self.nodes[node];
         let end = LogOffset::from_u64(node.followed[from] as u64 + 1);
@@ -307,7 +311,7 @@ impl World {
                 if term.is_grouped() {
                     node.prior.note(term, &node.standings());
                 }
-                if node.copies.iter().any(|it| group::awaits_start(it, term))
+                if node.replicas.iter().any(|it| group::awaits_start(it, term))
                     && self.bug != Some(Bug::HidesVoteAtStart)
                 {
                     node.mark_behind(term);
@@ -318,7 +322,7 @@ impl World {
             }
             Record::Change(transaction) => {
                 for &id in partitions {
-                    if node.copies[id].take(incarnation(from), end) {
+                    if node.replicas[id].take(incarnation(from), end) {
                         node.data[id] |= transaction;
                     }
                 }
@@ -328,39 +332,42 @@ impl World {
 
     fn resync(&mut self, node: usize, leader: usize, id: usize) -> Option<()> {
         let (position, data) = (
-            self.nodes[leader].copies[id].position(),
+            self.nodes[leader].replicas[id].position(),
             self.nodes[leader].data[id],
         );
         let (node, term) = (&mut self.nodes[node], position.term);
-        if node.memory.is_resyncing[id] && node.copies[id].is_receiving_snapshot_in(term) {
+        if node.memory.is_resyncing[id] && node.replicas[id].is_receiving_snapshot_in(term) {
             if !matches!(self.bug, Some(Bug::HidesGap | Bug::HidesVoteAtResync)) {
                 node.mark_behind(term);
             }
             (node.data[id], node.memory.is_resyncing[id]) = (data, false);
-            return node.copies[id].filled(position).then_some(());
+            return node.replicas[id].filled(position).then_some(());
         }
         // The leader hears that a vote has stopped this partition only together with that vote, and steps down.
-        if group::is_behind(&node.copies[id], term) && node.copies[1 - id].voted_term() > term {
+        if group::is_behind(&node.replicas[id], term) && node.replicas[1 - id].voted_term() > term {
             return None;
         }
         node.give_way(id, term);
-        if term.is_grouped() && node.copies.iter().all(|it| it.voted_term() >= term) {
+        if term.is_grouped() && node.replicas.iter().all(|it| it.voted_term() >= term) {
             node.prior.note(term, &node.standings());
         }
         if self.bug != Some(Bug::HidesGap) {
             node.mark_behind(term);
         }
         (node.data[id], node.memory.is_resyncing[id]) = (0, true);
-        node.copies[id].fill(term).ok()
+        node.replicas[id].fill(term).ok()
     }
 
     fn acknowledge(&mut self, node: usize, leader: usize) {
         let is_in_sync = [0, 1].map(|id| {
-            let (copy, led) = (&self.nodes[node].copies[id], &self.nodes[leader].copies[id]);
-            led.leads() && copy.is_in_sync() && copy.voted_term() == led.voted_term()
+            let (replica, led) = (
+                &self.nodes[node].replicas[id],
+                &self.nodes[leader].replicas[id],
+            );
+            led.leads() && replica.is_in_sync() && replica.voted_term() == led.voted_term()
         });
         for id in (0..2).filter(|id| is_in_sync[*id]) {
-            let position = self.nodes[node].copies[id].position();
+            let position = self.nodes[node].replicas[id].position();
             if !position.term.is_grouped()
                 || is_in_sync[1 - id]
                 || self.bug == Some(Bug::CountsPartial)
@@ -374,8 +381,10 @@ impl World {
 
     fn skip_log(&mut self, node: usize, from: usize) {
         self.nodes[node].followed[from] = self.nodes[from].log.len();
-        let Node { copies, memory, .. } = &mut self.nodes[node];
-        let following = copies
+        let Node {
+            replicas, memory, ..
+        } = &mut self.nodes[node];
+        let following = replicas
             .iter_mut()
             .filter(|it| it.voted_term().leader() == incarnation(from));
         following.for_each(ReplicaState::miss);
@@ -396,7 +405,7 @@ impl World {
                 self.next_record(node, from).is_some()
             }
             Action::Resync(node, leader, id) => {
-                self.nodes[leader].copies[id].leads() && self.next_record(node, leader).is_none()
+                self.nodes[leader].replicas[id].leads() && self.next_record(node, leader).is_none()
             }
             Action::Vote(..) | Action::Restart(_) => true,
             Action::Tear(node, from) => match self.next_record(node, from) {
@@ -416,7 +425,7 @@ impl World {
             Action::Dissolve(node) => {
                 let node = &mut world.nodes[node];
                 node.step_down();
-                node.memory.dissolved = node.copies[0].voted_term();
+                node.memory.dissolved = node.replicas[0].voted_term();
             }
             Action::Follow(node, from) => {
                 world.take(node, from, self.next_record(node, from)?);
@@ -428,7 +437,7 @@ impl World {
                 world.acknowledge(node, leader);
             }
             Action::Vote(node, id) => {
-                let term = self.nodes[node].copies[id]
+                let term = self.nodes[node].replicas[id]
                     .voted_term()
                     .next(incarnation(node));
                 world.nodes[node].vote_for(id, term, self.bug);

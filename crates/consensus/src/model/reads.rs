@@ -44,7 +44,7 @@ impl Partition {
         match &world.reads.open {
             None if world.reads.begun == self.follower_reads => Vec::new(),
             None => {
-                let leaders = (0..self.nodes).filter(|it| world.nodes[*it].copy.leads());
+                let leaders = (0..self.nodes).filter(|it| world.nodes[*it].replica.leads());
                 let begin = |leader| {
                     (0..self.nodes)
                         .filter(move |it| *it != leader)
@@ -53,7 +53,7 @@ impl Partition {
                 leaders.flat_map(begin).collect()
             }
             Some(read) if read.index.is_some() => vec![Step::Answer, Step::Forward],
-            Some(read) if world.nodes[read.leader].copy.leads() => vec![Step::GiveIndex],
+            Some(read) if world.nodes[read.leader].replica.leads() => vec![Step::GiveIndex],
             Some(_) => vec![Step::Forward],
         }
     }
@@ -94,7 +94,7 @@ impl Partition {
         }
         let pair = bit(from) | bit(follower);
         let is_leased = self.answers_reads(world, from) || self.fault == Fault::IndexWithoutLease;
-        Permit::of(leader.copy.voted_term(), (&sets, pair), || {
+        Permit::of(leader.replica.voted_term(), (&sets, pair), || {
             is_leased.then_some(committed)
         })
     }
@@ -102,11 +102,11 @@ impl Partition {
     fn answer(&self, world: &mut World) -> Option<()> {
         let read = world.reads.open.take()?;
         let ((sent, permit), follower) = (read.index?, &world.nodes[read.follower]);
-        let copy = &follower.copy;
+        let replica = &follower.replica;
         let is_allowed = match self.fault {
             Fault::ReadsAfterVote => true,
-            Fault::ShowsUncommitted => permit.is_current(copy),
-            _ => permit.is_current(copy) && permit.is_committed(copy, true),
+            Fault::ShowsUncommitted => permit.is_current(replica),
+            _ => permit.is_current(replica) && permit.is_committed(replica, true),
         };
         let has_index =
             follower.followed[read.leader] >= sent || self.fault == Fault::ReadsBeforeIndex;

@@ -128,7 +128,7 @@ impl ClusterNode {
 
     pub(super) fn report(&self) -> Report {
         let (engine, links) = (&self.replication.engine, self.transport.links());
-        let copies = engine.store().ids().map(|id| engine.replica_of(id));
+        let states = engine.store().ids().map(|id| engine.replica_of(id));
         let partial = engine.is_partial().then(|| engine.group_standing());
         Report {
             node: self.own,
@@ -138,7 +138,7 @@ impl ClusterNode {
                 .filter(|it| it.is_live())
                 .map(|it| it.peer())
                 .collect(),
-            replicas: copies
+            replicas: states
                 .map(|it| Claim::new(it.voted_term(), partial.unwrap_or(it.standing())))
                 .collect(),
         }

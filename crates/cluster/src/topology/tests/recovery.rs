@@ -20,7 +20,7 @@ const REBOOTED: Standing = Standing {
     may_have_lost_log: true,
     ..SOUND
 };
-const FILLING: Standing = Standing {
+const RECEIVING_SNAPSHOT: Standing = Standing {
     snapshot_transfer: Some(TERM.next(Incarnation(3))),
     ..SOUND
 };
@@ -74,13 +74,19 @@ fn a_partition_stays_with_the_survivors_that_have_it() {
         ),
         (
             None,
-            vec![(1, SOUND), (2, FILLING)],
+            vec![(1, SOUND), (2, RECEIVING_SNAPSHOT)],
             vec![1, 2],
             Stale,
             false,
         ),
         (None, vec![(2, SOUND), (5, SOUND)], vec![2], Stale, false),
-        (None, vec![(2, FILLING)], vec![2], Incomplete, false),
+        (
+            None,
+            vec![(2, RECEIVING_SNAPSHOT)],
+            vec![2],
+            Incomplete,
+            false,
+        ),
         (
             None,
             vec![(2, repaired.standing())],
@@ -137,10 +143,10 @@ fn a_partition_stays_with_the_survivors_that_have_it() {
 #[test]
 fn incomplete_replicas_can_elect_a_leader_after_a_recovery() {
     let abandoned = |incarnation| {
-        let mut copy =
+        let mut replica =
             ReplicaState::restored(TERM, SOUND.position, State::SnapshotTransfer(TERM), false);
-        copy.abandon_snapshot_transfer(Incarnation(incarnation));
-        copy.standing()
+        replica.abandon_snapshot_transfer(Incarnation(incarnation));
+        replica.standing()
     };
     let (first, second) = (abandoned(1), abandoned(2));
     assert!(first.position != second.position && second.position < SOUND.position);

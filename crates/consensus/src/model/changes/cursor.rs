@@ -15,7 +15,7 @@ enum Bug {
     /// C3: a change counts as committed because a later term has committed one.
     ComparesAcrossTerms,
     /// C4.
-    ReadsAcrossFilling,
+    ReadsAcrossSnapshotTransfer,
     /// C5.
     ResumesAtOldest,
     /// C5.
@@ -31,7 +31,7 @@ enum Event {
     Elect(usize, usize),
     /// A replica drops the changes that the latest leader lacks, and replays the rest.
     Follow(usize),
-    Fill(usize),
+    TransferSnapshot(usize),
     Trim(usize),
     /// All replicas lose the last committed change, as a single server can, and restart.
     PowerLoss,
@@ -103,7 +103,7 @@ impl World {
         let [replica, leader] = self.replicas.get_disjoint_mut([node, self.leader]).ok()?;
         require(replica.data != leader.data)?;
         if is_full {
-            if self.bug != Some(Bug::ReadsAcrossFilling) {
+            if self.bug != Some(Bug::ReadsAcrossSnapshotTransfer) {
                 replica.log.clear();
             }
             replica.log.extend(leader.data.last());
@@ -203,7 +203,7 @@ impl Model for World {
                 Elect(it, (it + 1) % NODES),
                 Elect(it, (it + 2) % NODES),
                 Follow(it),
-                Fill(it),
+                TransferSnapshot(it),
                 Trim(it),
                 Read(it),
             ]
@@ -222,7 +222,7 @@ impl Model for World {
             }
             Event::Elect(node, voter) => self.elect(node, voter)?,
             Event::Follow(node) => self.resynchronize(node, false)?,
-            Event::Fill(node) => self.resynchronize(node, true)?,
+            Event::TransferSnapshot(node) => self.resynchronize(node, true)?,
             Event::Trim(node) => {
                 let log = &mut self.replicas[node].log;
                 require(log.len() > 2)?;
@@ -259,7 +259,7 @@ fn a_consumer_has_a_prefix_of_the_committed_history() {
             RestartKeepsTerm,
             DeliversUncommitted,
             ComparesAcrossTerms,
-            ReadsAcrossFilling,
+            ReadsAcrossSnapshotTransfer,
             ResumesAtOldest,
             ResumesAtNearest,
             ResetsWhenBehind,

@@ -1,7 +1,7 @@
 //! Checks the rules of the change feed and of standby clusters in every order of events, within bounds.
 //!
 //! Each model assumes what the one before it shows: `cursor`, `snapshot`, `apply`, `rewind`. They model the rules of
-//! `crates/feeds/docs/changes.md` and `regions.md`, and run none of the code that implements them.
+//! `crates/feeds/docs/changes.md` and `crates/feeds/docs/regions.md`, and run none of the code that implements them.
 
 mod apply;
 mod cursor;
