@@ -1,4 +1,7 @@
 //! Notes what a reply has to wait for: a sync of the write-ahead log, a quorum of replicas, or the leader's lease.
+//!
+//! Nothing waits here. The `await_*` functions add WAL offsets to the session's [`Outstanding`], and the `hold_*` functions note
+//! which replies depend on them. [`crate::commit`] waits for the offsets, and corrects those replies if that fails.
 
 use std::ops::Range;
 
@@ -102,7 +105,8 @@ fn await_replicas(
                 (record, seen),
             );
         }
-        // The request came before the batch began, and no other node had led by then (R8).
+        // A leader reads alone only under its lease (R8). The request came before the batch began, so a lease at that time
+        // shows that no other node had led by then. Without one, the commit stage has to confirm the read.
         let is_leased = |term| leaders.has_lease(*partition, term, batch.began_ns);
         batch.unsure = levels
             .term
@@ -134,7 +138,8 @@ fn await_quorums(
     }
 }
 
-/// Makes the reply of a follower wait for its own log, by which it counts toward the majority (F2).
+/// Makes the reply of a follower wait for its own log. A replica shows only committed changes (F2), and this one counts toward
+/// their majority only once it has logged them.
 #[inline]
 pub(crate) fn await_own_log(node: &Node, outstanding: &mut Outstanding, synced: bool) {
     let (log, end) = (node.engine.log(), node.engine.log().appended());
@@ -143,7 +148,8 @@ pub(crate) fn await_own_log(node: &Node, outstanding: &mut Outstanding, synced: 
     }
 }
 
-/// Makes a reply wait until what its transaction has changed is committed, or else what it has seen of the partition.
+/// Makes a reply wait until what its transaction has changed is committed, or else what it has seen of the partition. A change
+/// is committed once a majority of the replicas have it and are in sync (R5).
 pub(crate) fn await_commit(
     (replication, routes): (&Replication, &Routes),
     outstanding: &mut Outstanding,
@@ -160,7 +166,8 @@ pub(crate) fn await_commit(
     };
     let quorums = quorums.iter().map(|quorum| quorum.synced(synced));
     let leaders = &replication.linearizable.leaders;
-    // A replica that follows another leader acknowledges without taking in, but ends this term first.
+    // A replica that follows another leader acknowledges records without applying them. It ends this term first, which
+    // `is_settled` notices.
     if record.is_none()
         && quorums
             .clone()

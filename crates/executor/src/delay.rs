@@ -106,7 +106,7 @@ impl Delay {
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
             Delay::Election(partition) => {
                 if let Some(it) = node.replication() {
-                    // All waits together must outlast a failover. News of a leader ends each at once.
+                    // All waits together must outlast a failover. Each ends as soon as this node learns of a leader.
                     let pause = LEADER_PAUSE
                         + it.transport.request_tolerance() / u32::from(LEADER_WAITS_MAX);
                     it.linearizable.leaders.news_of(partition, pause).await;

@@ -50,7 +50,7 @@ pub enum CommandError {
         "CLUSTERDOWN No majority of the replicas of this key can be reached. Nothing was done."
     )]
     NotLed,
-    /// A script was stopped before its end, with this whole line. All changes of its unit must be undone.
+    /// A script was stopped before its end, with this whole line. All changes of its transaction must be undone.
     #[error("{}", String::from_utf8_lossy(.0))]
     Stopped(Vec<u8>),
     /// Any other error: the whole line, starting with its code (`ERR …`, `OOM …`).

@@ -2,21 +2,40 @@
 //!
 //! It must not know of sockets of clients, or of any command but through its `CommandSpec`.
 //!
-//! Executes requests, whichever front end they come from. `crates/executor/README.md` explains the stages.
+//! One loop, the [`pipeline`], takes each request through these stages. `crates/executor/README.md` explains them.
 //!
-//! One loop ([`pipeline`]) makes an [attempt] at each request, until one has to wait. [`execute`] repeats that after each
-//! wait ([`retry`]), and then waits for the [`commit`]. Front ends that stream requests call the loop and wait themselves, so
-//! that they can go on reading and sending in between.
+//! 1. **Admit.** [`admission`] checks the client, its permissions and the node's resources.
+//! 2. **Route.** [`routing`] chooses the node, and the quorums that must acknowledge a write.
+//! 3. **Execute or forward.** [`local`] locks the keys, calls the command's handler and appends a record to the write-ahead log
+//!    (WAL). It uses [`cold`] for values on disk, and [`offload`] for long commands. If another node leads the keys, [`forward`]
+//!    sends the request there instead. One that spans leaders is split by [`scatter`], or becomes a [`distributed`] transaction.
+//! 4. **Await the commit.** Stage 3 only notes the [`conditions`] of a reply. [`commit`] waits for those of many replies at once:
+//!    a WAL sync, a quorum of replicas, or the leader's answer.
+//! 5. **Reply.** The front end gets each [`reply`], and sends it.
 //!
-//! An attempt never waits, and has these stages:
+//! Stages 1 to 3 form an [attempt](pipeline::attempt), which never waits. If it can't go on, it returns a [`delay`], and [`retry`]
+//! repeats it after that. [`blocking`] parks the clients that wait for data. [`execute`] does all these waits for its caller. Front
+//! ends that stream requests call the loop and wait themselves, so that they can go on reading and sending in between.
 //!
-//! 1. [`admission`] checks the client, its permissions and the node's resources.
-//! 2. [`routing`] chooses the node. If that is another one, [`forward`] sends the request there. A request
-//!    with keys of several leaders becomes a [`distributed`] transaction.
-//! 3. [`offload`] moves a long command to another thread.
-//! 4. [`local`] locks the keys, loads [`cold`] values, calls the command's handler and appends the changes to the
-//!    write-ahead log.
-//! 5. [`statistics`] counts the command.
+//! A stage never calls the next one: only the pipeline does. To execute a part of a request, or to retry one, a stage submits it
+//! at [`pipeline::entry`] as a front end would. `tests/library/layers.rs` checks the order of all modules.
+//!
+//! Below the stages lie the types and helpers that they share:
+//!
+//! - A [`context`] holds the node, the connection's [`session`], the current [`batch`] and the output.
+//! - The [`table`] has each command's [`spec`]. A handler works with a [`call`], and may return an [`error`].
+//! - [`statistics`] counts commands, [`working_memory`] reserves for them, and [`consensus`] changes cluster-wide state.
+//!
+//! At the bottom is the node's state. [`node`] owns it, and these folders have its parts:
+//!
+//! | Folder | State |
+//! | --- | --- |
+//! | [`messaging`] | pub/sub, keyspace events, invalidations and `MONITOR` |
+//! | [`metadata`] | the state that all nodes agree on |
+//! | [`feeds`] | replication from Redis, to Redis and between regions |
+//! | [`cluster`] | the cluster as commands see it |
+//! | [`telemetry`] | counters, latencies and the slow log |
+//! | [`clients`] | connections, and what their replies still wait for |
 //!
 //! This crate is internal, and may change in any version.
 

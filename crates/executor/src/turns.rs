@@ -53,7 +53,7 @@ pub fn share_wakeups<T>(node: &Arc<Node>, client: u64, poll: impl FnOnce() -> Po
     if polled.is_ready() {
         drop(Wakeup::take_on(node));
     } else if !set_promised(true) {
-        // Others rely on the promise, and the caller may not be polled while its client doesn't read.
+        // Other connections now rely on this wakeup, and the caller may not be polled while its client doesn't read.
         let node = node.clone();
         tokio::spawn(async move {
             let _wakeup = Wakeup(&node);

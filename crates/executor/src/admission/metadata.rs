@@ -77,9 +77,11 @@ fn stays_available(node: &Node, database: Option<DatabaseId>) -> bool {
     let Some(topology) = node.cluster().map(|it| it.topology()) else {
         return true;
     };
-    let merges = |database| topology.policy(database).merges();
+    let is_eventual = |database| topology.policy(database).merges();
     match database {
-        Some(database) => merges(database),
-        None => topology.default_policy.merges() && topology.policies.keys().copied().all(merges),
+        Some(database) => is_eventual(database),
+        None => {
+            topology.default_policy.merges() && topology.policies.keys().copied().all(is_eventual)
+        }
     }
 }

@@ -71,7 +71,7 @@ impl From<CommandError> for Verdict {
 /// anything within a transaction or script.
 ///
 /// # Errors
-/// The command is refused.
+/// The command is refused, and has had no effect.
 #[inline(always)]
 pub fn admit(
     node: &Node,
@@ -93,8 +93,8 @@ pub fn admit(
     }
 }
 
-/// Returns whether a request may add to a record of this many bytes, under its lock. Nothing is logged or evicted. If it repeats
-/// the command of the previous request, only its arguments need a check.
+/// Returns whether a request may join a write group whose record has this many bytes. The partition is locked, so nothing is
+/// logged or evicted. If it repeats the command of the previous request, only its arguments need a check.
 #[inline(always)]
 pub(crate) fn admits_to_write_group(
     cx: &Context<'_>,

@@ -34,7 +34,7 @@ impl Held {
         })
     }
 
-    /// Returns whether [`begin`] has failed.
+    /// Returns whether [`Held::lock`] has failed.
     pub(crate) fn is_in_the_way(&self) -> bool {
         self.is_in_the_way
     }
@@ -71,7 +71,7 @@ impl Held {
 
     /// Returns how the request waits for them.
     pub fn wait(self, session: &mut Session) -> Delay {
-        // One long command after the other would starve it. Aside, it has its place at the lock.
+        // One long command after the other would starve it. Once offloaded, it can queue for the lock.
         if session.request.has_given_way {
             return Delay::Offload(None);
         }
@@ -86,8 +86,8 @@ pub struct Named<'k> {
     pub keys: Option<Vec<&'k [u8]>>,
     /// Whether it may change them.
     pub writes: bool,
-    /// Whether it leaves all other keys to others if it is aside.
+    /// Whether it locks only these keys if it is offloaded, and leaves the rest of their partitions to others.
     pub narrows: bool,
-    /// Whether others may then also write those first: see [`Transaction::begin_long_write`].
+    /// Whether others may then also write those first: see [`coterie_engine::Transaction::begin_long_write`].
     pub lets_others_write: bool,
 }

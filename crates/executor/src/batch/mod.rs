@@ -49,7 +49,7 @@ pub struct Batch {
     pub(crate) partition: Option<PartitionId>,
     /// The long commands in the current request's partitions, beside which it is executed.
     pub(crate) held: Option<Box<Held>>,
-    /// Makes its only request known as a long command, if that went aside for another reason.
+    /// Registers its only request as a long command, if that was offloaded for another reason.
     pub(crate) running: Option<Running>,
 }
 

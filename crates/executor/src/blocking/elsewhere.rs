@@ -152,9 +152,9 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
 fn leader_beyond(parked: &Parked, peer: &Peer) -> Option<Incarnation> {
     let replication = parked.node.replication()?;
     let partition = partition_of(&parked.node, &parked.request())?;
-    let is_linearizable_replica =
+    let is_linearizable =
         replication.mode_of(partition, parked.origin.database) == ConsistencyMode::Linearizable;
-    (is_linearizable_replica && !replication.is_leader(partition, peer))
+    (is_linearizable && !replication.is_leader(partition, peer))
         .then(|| replication.linearizable.leaders.term(partition).leader())
 }
 

@@ -1,4 +1,4 @@
-//! Commands that block until there is data: how a handler requests that, how clients wait, and how they are served.
+//! Commands that block until there is data: how their clients wait, and how they are served.
 //!
 //! Every change of a key is noted in [`WaitedKeys`](coterie_engine::WaitedKeys). The thread that made the change
 //! executes the requests of the waiting clients, in their order, as long as there is data. A request that can't be

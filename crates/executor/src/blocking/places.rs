@@ -176,10 +176,10 @@ impl Places {
         arguments: &OwnedRequest,
         is_connected: impl Fn() -> bool,
     ) -> Answer {
-        let is_lasting = arguments.request().get(0) == Some(UNTIL_TURN);
+        let waits_for_turn = arguments.request().get(0) == Some(UNTIL_TURN);
         loop {
             match self.wait_briefly(id).await {
-                Answer::Patience if is_lasting && is_connected() => {}
+                Answer::Patience if waits_for_turn && is_connected() => {}
                 answer => return answer,
             }
         }

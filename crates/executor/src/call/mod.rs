@@ -178,7 +178,7 @@ impl Call<'_, '_> {
         reserved.map_err(|error| CommandError::NoRoom(error, bytes))
     }
 
-    /// Edits a string in place. If the data is replicated, reserves log room first, because the whole value is logged.
+    /// Edits a string in place. An eventually consistent database logs the whole value, so room for that is reserved first.
     #[inline]
     pub fn edit(&mut self, effect: &Effect<'_>) -> CommandResult {
         self.allow_edit(effect)?;

@@ -1,4 +1,4 @@
-//! Conditions that the replies of a connection still wait for. `executor::commit` waits until they are met.
+//! Conditions that the replies of a connection still wait for. [`crate::commit`] waits until they are met.
 //!
 //! Commands of a pipeline are executed one after the other. Round trips to other nodes (a replica's acknowledgement,
 //! the comparison of a read, the reply to a forwarded request) are awaited once for all of them, before the replies are
@@ -85,7 +85,7 @@ pub struct Outstanding {
     guards: SmallVec<Arc<EpochGuard>, 1>,
 }
 
-/// A change of an ordered partition, or the latest one that a reply is based on.
+/// A change that this node has logged as leader: that of a request, or the latest one that its reply is based on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Led {
     /// The partition.
@@ -157,7 +157,7 @@ pub struct Forward {
     pub withheld: bool,
     /// Keys that it concerns.
     pub subject: Subject,
-    /// How the database is kept there.
+    /// The consistency mode of the database there.
     pub mode: ConsistencyMode,
     /// Whether it may write.
     pub writes: bool,

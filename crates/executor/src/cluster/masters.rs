@@ -2,6 +2,8 @@
 //!
 //! Such clients send commands without keys to every master of their slot map, which may be outdated. Redis gives no slots
 //! back to a node that returns, but Coterie does, and a client would then leave that master out.
+//!
+//! In the sharded layout, `CLUSTER SLOTS` names each partition's preferred leader, which may not be its leader after a failure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

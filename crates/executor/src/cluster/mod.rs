@@ -63,7 +63,7 @@ pub trait Cluster: Send + Sync {
         self.topology()
     }
 
-    /// Returns whether a member needs a new copy of a partition that this node leads.
+    /// Returns whether a member's replica of a partition that this node leads has to be resynchronized.
     fn needs_copies(&self, _member: NodeId) -> bool {
         false
     }

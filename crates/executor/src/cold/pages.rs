@@ -1,4 +1,4 @@
-//! Loads those pages of a long list or stream that a handler is about to use. It asks before its first change.
+//! Loads the cold pages (runs of blocks) of a long list or stream that a handler is about to use. It asks before its first change.
 
 use std::ops::Range;
 

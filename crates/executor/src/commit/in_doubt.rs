@@ -1,7 +1,8 @@
-//! Answers a leader's own clients when their commit has not come in time (R24).
+//! Answers a leader's own clients when their commit has not come in time.
 //!
-//! Their requests have no ids, which would cost each write a record of its reply. The next leader tells instead which changes it has.
-//! Their replies stand, and the other requests are executed again.
+//! Their requests have no ids, which would cost each write a record of its reply. Instead, a former leader asks its successor where
+//! its own term ends in the final history (R24). The replies to the changes before that stand, and the other requests are executed
+//! again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -218,22 +219,22 @@ mod tests {
     #[test]
     fn a_group_repeats_the_reads_behind_a_discarded_write() {
         let pipeline = [(0, true, KEPT), (1, true, LOST), (2, false, KEPT)];
-        let (grouped, apart) = (
+        let (grouped, sharded) = (
             Term::ZERO.next_grouped(Incarnation(1)),
             Term::ZERO.next(Incarnation(1)),
         );
         assert_eq!(decide(grouped, &pipeline), [Stands, Void, Void]);
-        assert_eq!(decide(apart, &pipeline), [Stands, Void, Stands]);
+        assert_eq!(decide(sharded, &pipeline), [Stands, Void, Stands]);
     }
 
     #[test]
     fn no_write_is_repeated_behind_one_that_may_have_taken_effect() {
-        let (grouped, apart) = (
+        let (grouped, sharded) = (
             Term::ZERO.next_grouped(Incarnation(1)),
             Term::ZERO.next(Incarnation(1)),
         );
         let pipeline = [(0, true, LOST), (1, true, LOST), (1, true, None)];
         assert_eq!(decide(grouped, &pipeline), [Overtaken, Overtaken, Unknown]);
-        assert_eq!(decide(apart, &pipeline), [Void, Overtaken, Unknown]);
+        assert_eq!(decide(sharded, &pipeline), [Void, Overtaken, Unknown]);
     }
 }

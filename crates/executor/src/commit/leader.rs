@@ -41,7 +41,7 @@ pub(crate) async fn are_settled(replication: &Replication, all: &[Led], deadline
     true
 }
 
-/// Returns the reads for which this node can't make sure that it led.
+/// Returns the reads for which this node can't confirm its lease, without which a leader may not answer alone (R8).
 pub(crate) async fn unconfirmed(
     replication: &Arc<Replication>,
     reads: Vec<Read>,

@@ -1,6 +1,10 @@
 //! Completes replies before they are sent: waits for replicas, compares reads, collects the replies of other nodes.
 //!
-//! Nothing is sent from here: `cluster/replication/linearizable/send.rs` streams the log to each replica as it grows.
+//! A write is acknowledged only after its quorum has logged it, as durably as `durability` says (I1). Connections wait in
+//! [`settle`], and the entry point in [`corrections`]. A *correction* inserts the reply to a forwarded request into the output, or
+//! replaces a reply whose conditions were not met.
+//!
+//! No record is sent from here: `crates/replication/src/linearizable/send/mod.rs` streams the log to each replica as it grows.
 
 mod forwarded;
 mod in_doubt;
@@ -126,7 +130,8 @@ pub(crate) async fn corrections(
     edits
 }
 
-/// Waits for everything except the forwarded requests that it returns as a remainder.
+/// Waits in turn for this node's log, the confirmation of reads, forwarded replies, replicas, messages and woken clients.
+/// Returns the corrections, and as a remainder the forwarded requests that it has not waited for.
 async fn complete(
     outstanding: &mut Outstanding,
     node: &Arc<Node>,
@@ -155,14 +160,14 @@ async fn complete(
     let (mut edits, mut unconfirmed) = (Vec::new(), Vec::new());
     if !outstanding.reads.is_empty() {
         let reads = std::mem::take(&mut outstanding.reads).into_iter();
-        let (led, merged): (Vec<_>, Vec<_>) = reads.partition(|read| read.term.is_some());
+        let (led, eventual): (Vec<_>, Vec<_>) = reads.partition(|read| read.term.is_some());
         unconfirmed = leader::unconfirmed(replication, led, deadline).await;
-        if !merged.is_empty() {
+        if !eventual.is_empty() {
             Box::pin(verify(
                 node,
                 replication,
                 origin,
-                merged,
+                eventual,
                 deadline,
                 &mut edits,
             ))

@@ -33,7 +33,7 @@ impl Walked {
     /// Notes the changes of a locked partition.
     pub fn note(&self, partition: &Partition) {
         let led = partition.replica().filter(|it| it.leads());
-        if let Some(position) = led.map(|copy| copy.position()) {
+        if let Some(position) = led.map(|replica| replica.position()) {
             self.note_changes([(partition.id(), position.term, position.end)]);
         }
     }

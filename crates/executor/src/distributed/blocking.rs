@@ -1,4 +1,6 @@
 //! Blocking commands over several partitions: a transaction whenever a key may have data, and no lock in between.
+//!
+//! Such a client is served after those that block on the key alone.
 
 use std::collections::BTreeSet;
 

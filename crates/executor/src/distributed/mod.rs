@@ -2,6 +2,9 @@
 //!
 //! `crates/executor/docs/transactions.md` has the rules X1 to X14. The client's node runs a [`transaction`] as its [`coordinator`],
 //! and the leader of each partition is a [`participant`].
+//!
+//! A transaction gets its versions when it commits, so `ITEM.PUT` returns a null version inside it. Time passes between its steps,
+//! so a hash field, or a key that it has given a short life, can expire within it.
 
 mod blocking;
 mod command;

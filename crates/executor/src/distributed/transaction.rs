@@ -68,11 +68,12 @@ impl Program {
                 ..Program::default()
             });
         };
-        let unit =
+        let decoded =
             TransactionRequest::decode(request.request.request().arg(1)).map_err(|_| MALFORMED)?;
         let (mut database, resp) = (request.database, request.resp);
         let mut watched = Vec::from_iter(
-            unit.watched
+            decoded
+                .watched
                 .iter()
                 .map(|(key, seen)| (database, *key, Some(*seen))),
         );
@@ -80,7 +81,12 @@ impl Program {
             is_exec: true,
             ..Program::default()
         };
-        let requests = Vec::from_iter(unit.requests.iter().map(|words| OwnedRequest::new(words)));
+        let requests = Vec::from_iter(
+            decoded
+                .requests
+                .iter()
+                .map(|words| OwnedRequest::new(words)),
+        );
         for request in requests.iter().map(OwnedRequest::request) {
             if request.name() == WATCHED {
                 watched.push(watched_state(node, request).ok_or(MALFORMED)?);
@@ -227,7 +233,8 @@ impl Transaction {
             .await;
     }
 
-    /// Adds the commands of an `EXEC` to the statistics, each with an equal share of the ticks since it `began`.
+    /// Adds the commands of a committed `EXEC` to `MONITOR`, the slow log and the statistics, each with an equal share of the
+    /// ticks since it `began`.
     fn record(&self, statements: &[Statement], began: u64) {
         let (node, mut session) = (&self.node, Session::of(self.origin.clone()));
         let share = node.ticks.raw().saturating_sub(began) / statements.len().max(1) as u64;

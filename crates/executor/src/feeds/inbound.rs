@@ -54,7 +54,7 @@ pub struct Progress {
     pub last_error: String,
     /// Whether nothing more happens until the next order.
     pub is_stopped: bool,
-    /// When this node last had news of the runner, by [`coterie_base::clock::now_ns`].
+    /// When this node last got a report from the runner, by [`coterie_base::clock::now_ns`].
     #[serde(skip)]
     pub told_ns: u64,
 }
@@ -101,7 +101,7 @@ pub enum LinkState {
     Up,
 }
 
-/// A request to the runner to end following.
+/// A request to the runner to end inbound replication.
 pub struct Ending {
     /// Whether to end although data is missing.
     pub is_forced: bool,
@@ -170,7 +170,7 @@ impl Inbound {
         plan.ok().and_then(|plan| plan.clone())
     }
 
-    /// Asks the runner on this node to end following.
+    /// Asks the runner on this node to end inbound replication.
     pub fn ask_to_end(&self, ending: Ending) {
         *self.ending.lock() = Some(ending);
         self.has_ending.notify_one();

@@ -1,4 +1,6 @@
-//! Takes the replies to a forwarded batch, and retries the requests that have none, in order (R16).
+//! Takes the replies to a forwarded batch, and retries the requests that have none.
+//!
+//! The retries keep the batch's order, and each fences the earlier requests that may still arrive at a leader (R16).
 
 use std::sync::Arc;
 
@@ -117,7 +119,7 @@ impl BatchReplies {
         self.answer.len()
     }
 
-    /// Returns the next reply. Progress renews the `deadline`.
+    /// Returns the next reply, from the leader's answer or else from a retry. Progress renews the `deadline`.
     pub async fn take(
         &mut self,
         node: &Arc<Node>,

@@ -1,4 +1,5 @@
-//! Gathers the requests of a pipeline into one message for each leader (R16). [`super::batch_replies`] takes the answer.
+//! Gathers the requests of a pipeline into one message for each leader, which executes them in order and within one term (R16).
+//! [`super::batch_replies`] takes the answer.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Takes typed calls to the leaders of partitions, with time limits, and around links that have failed (R15).
+//! Sends typed calls to the leaders of partitions, with time limits. If the link to one has failed, a peer relays the call (R15).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -33,7 +33,7 @@ pub(crate) const ELECTED_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// Waits for the reply to a request that the leader executes. If that one is lost, or leads no more, has another execute it:
-/// exactly once, since the record of a write notes by which request it was made. A final reply renews the `deadline`
+/// exactly once, since the record of a write has its request id and reply (R10). A final reply renews the `deadline`
 /// for the later requests of the pipeline.
 pub(crate) async fn complete(
     node: &Arc<Node>,
@@ -142,7 +142,7 @@ pub(crate) fn renew(node: &Node, deadline: &mut Instant) {
     *deadline = (*deadline).max(Instant::now() + time_limit(node, 0));
 }
 
-/// Gives a request an identity if it may change something.
+/// Gives a request an id if it may change something.
 pub(crate) fn new_operation(
     node: &Node,
     origin: &Origin,
@@ -157,8 +157,8 @@ pub(crate) fn new_operation(
         .begin_operation(partition, origin.database)
 }
 
-/// Returns whether replicas merge by now what a request changes. They don't know it by its identity.
-fn is_merged(node: &Node, origin: &Origin, request: &OwnedRequest) -> bool {
+/// Returns whether a request's database is eventually consistent by now. Replicas then can't recognize a retry by its id.
+fn is_eventual(node: &Node, origin: &Origin, request: &OwnedRequest) -> bool {
     let place = node.replication().zip(partition_of(node, request));
     place.is_some_and(|(it, partition)| {
         it.mode_of(partition, origin.database) == ConsistencyMode::Eventual
@@ -215,7 +215,7 @@ pub(crate) async fn execute_again(
     let mut operation = operation;
     let (mut unknown, mut elected_by) = (None, None);
     loop {
-        if !is_merged(node, origin, request) {
+        if !is_eventual(node, origin, request) {
             operation = operation.or_else(|| new_operation(node, origin, request));
         } else if operation.take().is_some_and(|it| {
             it.is_given_up() || it.is_of_client() || unknown.is_some() || origin.forwarded

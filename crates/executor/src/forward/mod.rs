@@ -1,6 +1,11 @@
 //! Sends requests to the nodes that execute them. There, `src/running/cluster/handler.rs` passes them to
 //! `crates/server/src/forwarded/`. Most go in [batches](batching). For the others, [`linearizable`] and [`eventual`] wait for the
-//! reply, by the kind of database.
+//! reply, by the database's consistency mode.
+//!
+//! A `SET` at a follower joins its leader's batch ([`batching::add`]), which gets request ids when it is sent
+//! ([`batching::send_all`]). The leader executes it in its own pipeline, and logs the id and the reply with the change. The commit
+//! stage here takes the reply from [`batch_replies`]. If the answer is lost, the request is retried with the same id, so it takes
+//! effect once (R10).
 
 pub(crate) mod batch_replies;
 pub mod batching;
@@ -42,7 +47,7 @@ pub(crate) fn is_backlogged(
         || needs_id && (node.replication()).is_some_and(|it| it.is_crowded(partition))
 }
 
-/// Forwards a client's request, with an id if it writes, and ends the command. Its reply belongs at the position `at`.
+/// Forwards a request by itself, with an id if it writes, and ends the command. Its reply belongs at the position `at`.
 pub(crate) fn begin(
     node: &Node,
     session: &mut Session,

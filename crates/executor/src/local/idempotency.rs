@@ -1,4 +1,6 @@
-//! Executes a request on an ordered partition exactly once, also if it is sent again because its reply was lost.
+//! Executes a request in a linearizable database exactly once, also if it is sent again because its reply was lost.
+//!
+//! Its record includes its id and its reply, so that any later leader answers a retry identically (R10).
 
 use coterie_engine::Transaction;
 use coterie_protocol::{DatabaseId, Request};
@@ -60,13 +62,14 @@ impl Once {
         }
     }
 
-    /// Returns whether earlier writes of its batch may have been lost in an election (R16).
+    /// Returns whether earlier writes of its batch may have been lost in an election. A batch runs within one term (R16).
     fn would_overtake(&self, transaction: &Transaction<'_>) -> bool {
         self.operation.in_batch.is_some_and(|batch| {
             let guard = transaction
                 .partitions()
                 .find(|it| it.id() == batch.partition);
-            (guard.and_then(|it| it.replica())).is_some_and(|copy| copy.voted_term() != batch.term)
+            (guard.and_then(|it| it.replica()))
+                .is_some_and(|replica| replica.voted_term() != batch.term)
         })
     }
 

@@ -84,7 +84,7 @@ pub(crate) fn run_other(
     }
 }
 
-/// Executes a script in a unit of its own. If it can't lock an undeclared key on the way, it runs again with that key
+/// Executes a script in a transaction of its own. If it can't lock an undeclared key on the way, it runs again with that key
 /// locked, and then with everything.
 fn run_script(
     mut opening: Opening<'_>,

@@ -1,4 +1,4 @@
-//! The work of a data command under its locks, whether it has them to itself or shares them with its neighbours.
+//! The work of a data command under its locks, whether it runs alone or in a write group.
 
 use std::hint::cold_path;
 
@@ -16,7 +16,7 @@ use crate::routing::router::{may_execute, not_led};
 use crate::spec::routing_keys::NO_KEY;
 use crate::{CommandError, CommandResult, Flags, reply};
 
-/// A data command in a transaction. The methods are called in their order.
+/// A data command in a transaction. Its caller locks, calls `check_leader`, `run` and `commit`, unlocks, and calls `await_record`.
 pub(crate) struct Step<'s> {
     pub cx: Context<'s>,
     pub data: Data<'s>,
@@ -35,7 +35,7 @@ impl Step<'_> {
         moment
     }
 
-    /// Checks that its route still holds, now that it has its locks.
+    /// Checks under the locks that its route still holds, since only a partition's leader may change it (R1).
     #[inline(always)]
     pub(crate) fn check_leader(&self, transaction: &mut Transaction<'_>) -> CommandResult {
         let (flags, here) = (self.data.spec.flags, self.data.here);
@@ -43,7 +43,8 @@ impl Step<'_> {
             return Ok(());
         }
         cold_path();
-        // It may go on in the linearizable half of its partition, although its database is in the other.
+        // A command that always goes to the leader uses the linearizable subpartition, even if its database is eventually
+        // consistent.
         if flags.is_for_leader() {
             transaction.show_linearizable();
             if may_execute(transaction, here, true) {
@@ -72,6 +73,7 @@ impl Step<'_> {
                 }
                 self.cx.batch.tally.follower_reads += 1;
             }
+            // A write's record has its request id and reply, so a retry gets that reply and is not executed again (R10).
             if self.cx.session.request.operation.is_some() {
                 let keys = spec.keys.of(request).chain([NO_KEY]);
                 identity = Once::of(self.cx.session, levels, keys);
@@ -158,6 +160,7 @@ impl Step<'_> {
         Ok(())
     }
 
+    /// Notes the conditions of a reply that depends on what was read: a quorum's agreement, or the commit of others' writes.
     #[inline(always)]
     fn note_read(&mut self, transaction: &mut Transaction<'_>) {
         let (Data { spec, request, .. }, cx, here) = (self.data, &mut self.cx, self.data.here);
@@ -176,7 +179,7 @@ impl Step<'_> {
         }
     }
 
-    /// Appends the transaction's record, if it has one, and returns its end.
+    /// Appends the transaction's record to the WAL, if it has one, and returns its end. Replicas may not have it yet.
     #[inline(always)]
     pub fn commit(&mut self, transaction: &mut Transaction<'_>) -> Option<LogOffset> {
         let (node, session) = (self.cx.node, &mut *self.cx.session);
@@ -188,7 +191,8 @@ impl Step<'_> {
         session.last_write
     }
 
-    /// Makes the replies so far wait for a record (I1). This needs no lock.
+    /// Notes that the replies so far must wait for a record: a write is acknowledged only once its quorum has logged it (I1).
+    /// This neither waits nor needs a lock.
     #[inline(always)]
     pub(crate) fn await_record(&mut self, end: Option<LogOffset>) {
         let (cx, here, synced) = (&mut self.cx, self.data.here, self.synced);

@@ -1,7 +1,7 @@
 //! Moves commands that take long to other threads, so that the clients of a worker don't wait for them.
 //!
 //! A handler tells how much work it has found before it does any. If that is too much for a worker, the request is
-//! executed afresh *aside*. Meanwhile, requests that need what it has locked wait without blocking their threads.
+//! *offloaded*: executed afresh on another thread. Requests that need its locks then wait without blocking their threads.
 
 pub mod narrowing;
 

@@ -37,7 +37,7 @@ use crate::{CommandError, Deferred, blocking, distributed, local, scatter, worki
 
 /// Result of an attempt.
 pub enum Outcome {
-    /// The reply is written, or has its place if the request was forwarded. It may be sent after the commit.
+    /// The reply is written, or its position is noted if the request was forwarded. It must not be sent before the commit.
     Replied,
     /// The future returns the reply, which must be sent in the order of requests.
     Deferred(Pending),
@@ -94,7 +94,8 @@ impl Context<'_> {
         }
     }
 
-    /// Queues, forwards or delays a request that was admitted. Continues with its route if this node is to execute it now.
+    /// Routes a request that was admitted, and queues, forwards or delays it. Continues with its route if this node is to
+    /// execute it now.
     #[inline(never)]
     pub(crate) fn dispatch(
         &mut self,
@@ -253,7 +254,8 @@ impl Context<'_> {
         delay_after(error, self.node, self.session, (command.spec, request)).map(Outcome::Later)
     }
 
-    /// Holds back and counts the reply from `start` on. If it `is_unlogged`, its record has yet to be appended.
+    /// Holds back the reply from `start` on until its commit, and counts the command. `is_unlogged` means that the record of
+    /// its write group has yet to be appended.
     #[inline(always)]
     pub(crate) fn finish(
         &mut self,
@@ -324,7 +326,8 @@ impl Context<'_> {
         Outcome::Replied
     }
 
-    /// Executes a request on another node, or in parts.
+    /// Forwards a request, or splits it if its keys have several leaders. A forwarded one joins its leader's batch if possible.
+    /// It leaves nothing in the output: the commit stage inserts its reply there.
     #[inline(never)]
     fn execute_elsewhere(&mut self, call: Found<'_>, way: Way, order: Order) -> Outcome {
         let (node, session, (command, request)) = (self.node, &mut *self.session, call);

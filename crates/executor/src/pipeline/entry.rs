@@ -276,7 +276,7 @@ impl Execution<'_, '_> {
         self.next() == self.pipeline.requests.len()
     }
 
-    /// Gives the session its earlier haste back. The replies are the caller's from now on.
+    /// Restores the session's offload policy, and hands the replies over to the caller.
     fn end(&mut self, node: &Node, offload_policy: OffloadPolicy) {
         self.session.offload_policy = offload_policy;
         self.session.outstanding.timer.stop(node);

@@ -41,7 +41,7 @@ pub(crate) fn with_metadata(
         if Status::of(&reply) != Status::Applied {
             return reply;
         }
-        // Any other code would say that nothing was done (I3).
+        // Only `NOQUORUM` admits that a write may have taken effect. Any other code would say that nothing was done (I3).
         let failure = |what, cause| {
             let line = format!("NOQUORUM The keys were deleted, but {what}: {cause}");
             error(inner.origin.resp, line.as_bytes())

@@ -1,4 +1,8 @@
 //! The loop that executes the requests of all front ends, in their order, until one has to wait.
+//!
+//! Start at [`Run::attempt`]. It admits a request, and has [`Context::dispatch`] route it, and forward it if necessary. If it
+//! stays here, a short command on one key, such as `SET`, runs in a [`write_group`], and any other in [`Context::execute_here`].
+//! The replies in the output are provisional until the caller has awaited their [commit](crate::commit).
 
 pub mod attempt;
 pub mod entry;
@@ -38,7 +42,7 @@ pub enum Next {
     Stop,
 }
 
-/// The part of a front end that goes along with the loop.
+/// The hooks by which a front end takes part in the loop.
 pub trait FrontEnd {
     /// Prepares the session for a request, again if that turns out to need a transaction of its own. If the previous
     /// request has the same partition, that may still be locked.
@@ -104,6 +108,7 @@ struct Run<'a, F: ?Sized, const CLUSTERED: bool> {
     rest: &'a [(Request<'a>, Prepared)],
     /// The number of requests at the start.
     count: usize,
+    /// Whether the session's requests may form write groups.
     may_share: bool,
     /// The command that was admitted last, unless the session may have changed since.
     admitted: Option<&'static Command>,
@@ -150,8 +155,10 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         (run.count - run.rest.len(), last)
     }
 
-    /// Admits, routes and executes a request. Continues behind it and its neighbours, or breaks with the outcome of the
-    /// current request, which may have changed the session.
+    /// Admits, routes and executes the next request. Continues if it ran in a write group, whose requests are all consumed.
+    /// Otherwise it breaks with the outcome of the current request, which may have changed the session.
+    ///
+    /// `route` is that of the previous write group, and `payload` the buffer in which write groups build their records.
     #[inline(always)]
     fn attempt(
         &mut self,
@@ -169,6 +176,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         };
         cx.admit((command, *request), source)?;
         let keyed = Keyed::of(next).filter(|_| self.may_share && !cx.node.long_commands.is_any());
+        // A short command on one key skips `dispatch` on a single node, and in a cluster if the previous route fits it.
         let rerouted = match (keyed, route.as_mut()) {
             (Some(keyed), Some((partition, levels))) if CLUSTERED => {
                 let rerouted = reroute(cx, (command, *request), keyed.partition, levels);

@@ -50,8 +50,8 @@ pub fn enqueue(
     Ok(())
 }
 
-/// Returns the [`UNIT`] whose reply is that of the session's `EXEC`. That takes one leader for all keys, and only commands on
-/// keys that leave nothing to do for the client's node.
+/// Encodes the session's transaction as one `COTERIE.UNIT` request, whose reply is that of its `EXEC`. That takes one leader for
+/// all keys, and only commands on keys that leave nothing to do for the client's node.
 pub(crate) fn as_one_request(
     node: &Node,
     session: &Session,

@@ -1,4 +1,5 @@
-//! Lets *neighbours* share a lock and a log record: consecutive short requests, each on one key of the same partition.
+//! Executes a *write group*: consecutive short requests, each on one key of the same partition, under one lock and with one WAL
+//! record. Reads can join it too, and a lone `SET` is a group of one.
 
 use std::hint::cold_path;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -20,7 +21,7 @@ use crate::session::{ReplyMode, Session};
 use crate::table::Command;
 use crate::{Call, Categories, CommandResult, Flags, Handler, Locks, OffloadPolicy, Patience};
 
-/// Size of the longest neighbour, with a byte for each argument. It is far from that of a long command.
+/// Maximum size of a request in a write group, with a byte for each argument. It is far below that of a long command.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// Size from which a record takes no further request.
 const SHARED_BYTES_MAX: usize = 4096;
@@ -69,7 +70,8 @@ impl<'r> Keyed<'r> {
 }
 
 impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
-    /// Executes a request that is admitted and routed, and those behind it that can share its transaction.
+    /// Executes a request that is admitted and routed, and those behind it that can share its transaction. It locks the
+    /// partition, runs the handlers, appends one record, unlocks, and notes that the replies must wait for that record.
     #[inline(always)]
     pub(super) fn execute_write_group(
         &mut self,
@@ -94,13 +96,13 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
                     cold_path();
                     self.cx.out.truncate(start);
                     match earlier_bytes > 0 && transaction.changed_bytes() == earlier_bytes {
-                        // It is attempted again, so that the record of the others does not pass for its own.
+                        // Commit the earlier requests and retry this one alone, so that it isn't credited with their record.
                         true => open = None,
                         false => failure = Some(error),
                     }
                     break;
                 }
-                let Some(next) = self.neighbour_of(current, here, transaction) else {
+                let Some(next) = self.next_in_write_group(current, here, transaction) else {
                     break;
                 };
                 self.finish(current, here, start, transaction.has_changes());
@@ -141,7 +143,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
 
     /// Returns the request behind one that was just executed, if its transaction could take that too.
     #[inline(always)]
-    fn neighbour_of(
+    fn next_in_write_group(
         &mut self,
         done: Keyed<'_>,
         here: Here<'_>,

@@ -191,7 +191,7 @@ pub(crate) fn may_read<'k>(
     replication.note_follower_read();
     match freshness {
         Freshness::Committed => transaction.partitions().all(|it| {
-            (it.replica()).is_none_or(|copy| replication.is_known_committed(it.id(), copy))
+            (it.replica()).is_none_or(|replica| replication.is_known_committed(it.id(), replica))
         }),
         Freshness::Linearizable => index.is_some_and(|index| {
             is_current(replication, index, transaction) && !any_is_due(index, transaction, keys)
@@ -213,8 +213,9 @@ fn is_current(replication: &Replication, index: &ReadIndex, transaction: &Transa
 #[inline]
 pub(super) fn is_permitted(index: &ReadIndex, partition: &Partition, is_complete: bool) -> bool {
     let both = index.permit(partition.id()).zip(partition.replica());
-    both.is_some_and(|(it, copy)| it.is_current(copy) && it.is_committed(copy, is_complete))
-        && !partition.has_key_locks()
+    both.is_some_and(|(it, replica)| {
+        it.is_current(replica) && it.is_committed(replica, is_complete)
+    }) && !partition.has_key_locks()
 }
 
 /// Returns whether the leader has to decide if a key has expired, and remember that (F3).

@@ -16,7 +16,7 @@ use crate::{CommandError, CommandSpec, table};
 
 impl Router<'_> {
     /// Routes a read of a client that accepts stale data to this replica. A leader answers it like any other, since it may
-    /// have changes that are not committed (F2).
+    /// have changes that are not committed, and a replica shows only committed ones (F2).
     pub(super) fn route_stale(&self, spec: &CommandSpec, partition: PartitionId) -> Option<Way> {
         let (replication, routes) = (self.replication, self.routes);
         let policy = routes.policy(self.session.origin.database);
@@ -32,12 +32,12 @@ impl Router<'_> {
             ..Levels::default()
         };
         // A plain read is checked under its locks, and routed again if that fails.
-        let copy = || replication.engine.replica_of(partition);
-        (is_plain_read(spec) || replication.is_known_committed(partition, &copy()))
+        let replica = || replication.engine.replica_of(partition);
+        (is_plain_read(spec) || replication.is_known_committed(partition, &replica()))
             .then_some(Way::Here(partition, levels))
     }
 
-    /// Routes a command on an ordered partition.
+    /// Routes a command in a linearizable database to its partition's leader.
     ///
     /// # Errors
     /// The partition has no leader at the moment. Nothing was done.

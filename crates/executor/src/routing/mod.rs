@@ -1,4 +1,8 @@
 //! Decides how a request is executed in a cluster: on this node, on others, or after a delay.
+//!
+//! [`route`] first tries two fast paths: this node leads the key, or it may read the key as a [`follower`]. Otherwise the
+//! [`router`] finds the node, and [`route_in_cluster`] delays the request if it could overtake an earlier one of its connection.
+//! Routing only decides. The pipeline then executes or forwards the request.
 
 pub(crate) mod batching;
 pub mod distributed;
@@ -110,7 +114,8 @@ pub(crate) struct Rerouted {
     pub term: Option<Term>,
 }
 
-/// Routes a request on one key like the one that this node has just executed, without any lock. `None` if it needs [`route`].
+/// Reuses the route of the request that this node has just executed for the next one, which has one key. It takes no lock.
+/// `None` if the request needs [`route`].
 #[inline(always)]
 pub(crate) fn reroute(
     cx: &mut Context<'_>,
@@ -131,6 +136,7 @@ pub(crate) fn reroute(
     follows.then_some(Rerouted { term: None })
 }
 
+/// The general case of [`route`]: finds the node, and keeps the order of the connection's requests.
 #[inline(never)]
 fn route_in_cluster(
     node: &Node,
@@ -211,6 +217,7 @@ fn route_in_cluster(
         Err(error) if session.request.waits >= WAITS_MAX => return Err(refuse(session, error)),
         routed => routed?,
     };
+    // `executor` is the index of the node that executes the request, and 0 for this one.
     let (partition, writes, executor) = match &way {
         Way::Here(partition, levels) => (*partition, !levels.write.is_empty(), 0),
         Way::Forward(partition, peer) => (*partition, spec.flags.is_write(), peer.index),

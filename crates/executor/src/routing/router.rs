@@ -25,7 +25,7 @@ use crate::spec::routing_keys::{NO_KEY, is_about_keys, is_reading_script, uses_a
 use crate::spec::{CommandSpec, Flags, Handler, Parts};
 use crate::{CommandError, CommandResult};
 
-/// Refusal of a write before anything was done (I3).
+/// Refusal of a write before it is executed: `NOREPLICAS` guarantees that nothing was done (I3).
 pub(crate) const NO_REPLICAS: CommandError =
     CommandError::line("NOREPLICAS Not enough good replicas to write.");
 pub(crate) const NO_REPLICAS_TO_READ: CommandError =
@@ -45,13 +45,13 @@ pub(crate) fn not_led(origin: &Origin) -> CommandError {
 /// Quorums that a command executed on this node must reach.
 #[derive(Clone, Default)]
 pub struct Levels {
-    /// Quorums that must have its writes. With a term, none stands for the majorities of the partition.
+    /// Quorums that must have its writes. At a leader, an empty list means the majorities of the partition.
     pub write: WriteQuorums,
     /// Quorum that must agree with what it has read; `None` if this node alone suffices.
     pub read: Option<Quorum>,
-    /// Term in which this node leads the partition, if the partition is an ordered one.
+    /// Term in which this node leads the partition; `None` at a follower, and in an eventually consistent database.
     pub term: Option<Term>,
-    /// Its consistency, if it reads an ordered partition that this node does not lead.
+    /// Its consistency, if this node answers it as a follower in a linearizable database.
     pub follower: Option<Freshness>,
 }
 
@@ -59,10 +59,10 @@ pub struct Levels {
 pub(crate) type Here<'h> = Option<&'h (PartitionId, Levels)>;
 
 /// Returns whether a request may be executed in a transaction that has begun: the partition may have got another leader since
-/// the request was routed, or the database may be kept in another way.
+/// the request was routed, or the database another consistency mode. Only the leader of a term adds changes to it (R1).
 #[inline(always)]
 pub(crate) fn may_execute(transaction: &Transaction<'_>, here: Here<'_>, writes: bool) -> bool {
-    let merges = match here {
+    let is_eventual = match here {
         None => false,
         // A later group may not have committed its start yet, and can still fall apart.
         Some((
@@ -78,8 +78,8 @@ pub(crate) fn may_execute(transaction: &Transaction<'_>, here: Here<'_>, writes:
         Some(_) => return true,
     };
     (!writes && here.is_none())
-        || transaction.is_eventually_consistent() == merges
-            && (transaction.is_led() || merges && !writes)
+        || transaction.is_eventually_consistent() == is_eventual
+            && (transaction.is_led() || is_eventual && !writes)
 }
 
 /// Returns whether a request that is executed here may lock any partition: on a single node, or at the leader of a group.
@@ -242,15 +242,15 @@ impl Router<'_> {
         }
     }
 
-    /// Returns whether another node sent the request before the database began to merge. That node may have given it up, and
-    /// replicas that merge can't tell.
+    /// Returns whether another node sent the request before the database became eventually consistent. That node may have given
+    /// it up, and replicas can't tell in this mode, since they record no request ids.
     fn is_meant_for_leader(&self) -> bool {
         self.session.origin.forwarded
             && self.session.request.operation.is_some()
             && self.policy().merges()
     }
 
-    /// Returns how the session's database is kept in a partition.
+    /// Returns the consistency mode of the session's database in a partition.
     fn mode(&self, partition: PartitionId) -> ConsistencyMode {
         let is_held = self.routes.route(partition).all_holders() & OWN != 0;
         if is_held && !self.node.engine.store().has_eventual_databases() {

@@ -73,8 +73,8 @@ pub(crate) fn begin(
     }))
 }
 
-/// Divides databases into those of each pass, none of them empty. Leaders clear all that have one order. Those that
-/// merge are cleared like any plain write, by the replica that the client reads from, which depends on their policy.
+/// Divides databases into those of each pass, none of them empty. Leaders clear the linearizable ones. Eventually consistent
+/// ones are cleared like any plain write, by the replica that the client reads from, which depends on their policy.
 fn alike(node: &Node, databases: &Databases) -> Vec<Vec<DatabaseId>> {
     let routes = node.replication().map(|it| it.routes());
     let mut passes: Vec<(Option<Policy>, Vec<DatabaseId>)> = Vec::new();
@@ -158,12 +158,12 @@ async fn clear_when_free(
     }
 }
 
-/// Returns the databases to clear in a partition, in groups that are kept in the same way.
+/// Returns the databases to clear in a partition, grouped by their consistency mode.
 fn groups(node: &Node, partition: PartitionId, databases: &Databases) -> Vec<Databases> {
-    let (merged, _) = node.engine.modes_in(partition);
-    let linearizable = databases.without(&merged);
-    let merged = databases.without(&linearizable);
-    [linearizable, merged]
+    let (eventual, _) = node.engine.modes_in(partition);
+    let linearizable = databases.without(&eventual);
+    let eventual = databases.without(&linearizable);
+    [linearizable, eventual]
         .into_iter()
         .filter(|group| !group.is_empty())
         .collect()

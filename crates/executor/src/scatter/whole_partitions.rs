@@ -99,7 +99,7 @@ impl WholePartitions {
             && self.node.replication().is_some_and(is_grouped)
     }
 
-    /// Returns whether a walk over this node's copy meets only committed changes (F2).
+    /// Returns whether a walk over this node's replica meets only committed changes (F2).
     fn shows_committed(&self, replication: &Replication, partition: PartitionId) -> bool {
         let route = self.routes.route(partition);
         // Among more replicas, the leader's next change is not committed when it is applied here.
@@ -182,7 +182,7 @@ impl WholePartitions {
     }
 }
 
-/// Returns whether a request concerns a database with one order in a partition: the selected one, or any of a pass.
+/// Returns whether a request concerns a linearizable database in a partition: the selected one, or any of a pass.
 /// Those of a pass can differ while some of them change over.
 pub(crate) fn needs_leader(
     replication: &Replication,
@@ -190,10 +190,10 @@ pub(crate) fn needs_leader(
     selected: DatabaseId,
     pass: Option<&Pass>,
 ) -> bool {
-    let is_linearizable_replica =
+    let is_linearizable =
         |database| replication.mode_of(partition, database) == ConsistencyMode::Linearizable;
     match pass {
-        Some(pass) => pass.cleared.iter().any(is_linearizable_replica),
-        None => is_linearizable_replica(selected),
+        Some(pass) => pass.cleared.iter().any(is_linearizable),
+        None => is_linearizable(selected),
     }
 }

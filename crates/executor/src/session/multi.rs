@@ -165,17 +165,17 @@ pub fn refused(
 /// Command that executes a transaction in a cluster. Its arguments are a [`TransactionRequest`] and then all keys.
 pub const UNIT: &str = "coterie.unit";
 
-/// Returns whether a command is the [`UNIT`].
+/// Returns whether a command is [`UNIT`], which carries a whole transaction.
 pub(crate) fn is_transaction(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flags::INTERNAL) && matches!(spec.handler, Handler::Transaction(_))
 }
 
-/// Returns whether a request is a [`UNIT`].
+/// The same for a request.
 pub(crate) fn is_transaction_request(request: Request<'_>) -> bool {
     table::find(request).is_ok_and(|it| is_transaction(it.spec))
 }
 
-/// Returns the commands of a [`UNIT`]; `None` for any other request.
+/// Returns the commands of the transaction in a [`UNIT`] request; `None` for any other request.
 pub fn commands_of_transaction(request: Request<'_>) -> Option<Vec<OwnedRequest>> {
     let encoded = request
         .get(1)
@@ -187,7 +187,7 @@ pub fn commands_of_transaction(request: Request<'_>) -> Option<Vec<OwnedRequest>
 }
 
 impl Session {
-    /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] that was made of its `EXEC`.
+    /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] request that stands for its `EXEC`.
     pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {
         let mut session = Session::for_part(origin.clone());
         session.origin.internal |= is_transaction_request(request);
@@ -195,7 +195,7 @@ impl Session {
     }
 }
 
-/// Returns the [`UNIT`] of one command, in which that does not block.
+/// Wraps one command in a transaction, where it does not block.
 pub(crate) fn transaction_request(
     command: &'static Command,
     request: OwnedRequest,
@@ -224,7 +224,8 @@ pub(crate) fn encode_transaction(watched: &[Watched], commands: &[Queued]) -> Ow
     OwnedRequest::new(&words)
 }
 
-/// Begins a request within a unit that stands for a watched key of another database: number, key and fingerprint follow.
+/// First word of a request within a transaction that stands for a watched key of another database. The number of that database,
+/// the key and its fingerprint follow.
 pub const WATCHED: &[u8] = b"\0WATCHED";
 
 /// Reads a request that begins with [`WATCHED`].

@@ -1,4 +1,7 @@
 //! The databases for which a request needs permission.
+//!
+//! This is stricter than Valkey 9.1.0. Of the commands on all databases, that checks only `FLUSHALL`. It checks neither the
+//! `CLUSTER` commands nor the source of `MOVE` and `COPY`.
 
 use coterie_protocol::{DatabaseId, Request};
 

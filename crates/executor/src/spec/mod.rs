@@ -53,9 +53,9 @@ pub enum Handler {
     Deferred(fn(&mut Control<'_, '_>) -> Result<Deferred, CommandError>),
     /// As `Control`, but returns a future in place of a reply if it needs the cluster, as for agreeing on a change.
     Agreed(fn(&mut Control<'_, '_>) -> Result<Option<Deferred>, CommandError>),
-    /// Opens a unit, in which it executes other commands.
+    /// Opens a transaction, in which it executes other commands.
     Transaction(TransactionHandler),
-    /// Executes other commands in a unit: its own, or the one that it is called in.
+    /// Executes other commands in a transaction: its own, or the one that it is called in.
     Script(ScriptHandler),
     /// Has only subcommands.
     Container,
@@ -68,11 +68,11 @@ pub type ScriptHandler = fn(&mut ClientTransaction<'_>, Request<'_>, &mut Vec<u8
 /// or its name. `None` if it declares nothing.
 pub type Declares = fn(&Node, &[u8]) -> Option<FunctionFlags>;
 
-/// Function that executes a command which opens a unit. It writes the reply, or returns it if it is deferred.
+/// Function that executes a command which opens a transaction. It writes the reply, or returns it if it is deferred.
 pub type TransactionHandler =
     fn(Opening<'_>, Request<'_>, &mut Vec<u8>) -> Result<Option<Deferred>, CommandError>;
 
-/// Partitions that a data command locks. Other commands lock them only as part of a unit, if they read data.
+/// Partitions that a data command locks. Other commands lock them only as part of a transaction, if they read data.
 #[derive(Clone, Copy)]
 pub enum Locks {
     /// Those of its keys. A command that is called with exactly one key may make at most one change.

@@ -117,7 +117,7 @@ pub fn begin_cluster(node: &Node) -> io::Result<()> {
 /// Asks all members. Returns the state of those that answer, and whether the upgrade may be finalized.
 pub async fn survey(
     node: &Arc<Node>,
-    is_linearizable_replica: bool,
+    is_ordered: bool,
 ) -> Result<(Progress, Result<(), Obstacle>), Obstacle> {
     let is_member = node.agreed.is_begun() || node.is_detached.load(Relaxed);
     if node.is_removed() || is_member && node.replication().is_none() {
@@ -127,11 +127,7 @@ pub async fn survey(
     *node.extensions.get::<Sides>().own.lock() = answered.is_ok().then_some(own);
     Ok((
         own,
-        answered.and(rule::may_prepare(
-            own,
-            linked(node),
-            is_linearizable_replica,
-        )),
+        answered.and(rule::may_prepare(own, linked(node), is_ordered)),
     ))
 }
 

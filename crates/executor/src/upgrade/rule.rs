@@ -84,16 +84,12 @@ pub enum Obstacle {
 }
 
 /// Checks that the members, all of which run this version, may give up going back. That takes an operator's order.
-pub(super) fn may_prepare(
-    own: Progress,
-    linked: Linked,
-    is_linearizable_replica: bool,
-) -> Result<(), Obstacle> {
+pub(super) fn may_prepare(own: Progress, linked: Linked, is_ordered: bool) -> Result<(), Obstacle> {
     match linked {
         _ if own.is_prepared() => Ok(()),
         Linked::Primary(_) => may_commit(linked),
         Linked::Standby(standby) if standby.running < DATA_FORMAT => Err(Obstacle::Standby),
-        _ if is_linearizable_replica => Ok(()),
+        _ if is_ordered => Ok(()),
         _ => Err(Obstacle::Held),
     }
 }

@@ -25,7 +25,7 @@ pub use backlog::{Audience, Chunk, Writer, take_argument};
 pub use modules::Module;
 use modules::Probe;
 
-/// Number of requests that may wait for the task of a feed.
+/// Number of requests that may wait for the task that writes the stream.
 const WISHES_MAX: usize = 64;
 /// Number of the latest probes whose answers are recognized.
 const PROBES_MAX: usize = 256;
@@ -95,7 +95,7 @@ impl Replica {
     }
 }
 
-/// A request to the task that fills a feed. Each is answered when the stream has all writes that were acknowledged before.
+/// A request to the task that writes the stream. Each is answered when the stream has all writes that were acknowledged before.
 pub enum Wish {
     /// Begins a copy at the end of the stream. It is dropped if a source can't vouch for the copy.
     Copy(Arc<Replica>, CopyPlan, oneshot::Sender<Begun>),
@@ -148,10 +148,10 @@ impl State {
     }
 }
 
-/// One history of changes, with a replication id of its own. It ends when it can't go on without a gap.
+/// An outbound replication stream: one history of changes, with its own replication id. It ends when it can't go on without a gap.
 pub struct Feed {
     pub id: String,
-    /// Names the feed at the nodes that it takes changes from.
+    /// Names the stream at the nodes that it takes changes from.
     pub number: u64,
     pub wishes: mpsc::Sender<Wish>,
     /// Changes when the stream grows or ends.
@@ -169,7 +169,7 @@ impl Feed {
         self.state.lock().replicas.clone()
     }
 
-    /// Returns why the feed has ended; `None` while it goes on.
+    /// Returns why the stream has ended; `None` while it goes on.
     pub fn ended(&self) -> Option<String> {
         self.state.lock().ended.clone()
     }
@@ -183,8 +183,8 @@ impl Feed {
         end
     }
 
-    /// Has the stream take in all changes so far, and asks the replicas how far they are. Returns its end; `None` if the
-    /// feed has ended.
+    /// Has all changes so far appended to the stream, and asks the replicas how far they are. Returns its last offset; `None`
+    /// if it has ended.
     pub async fn catch_up(&self) -> Option<u64> {
         let (answer, answered) = oneshot::channel();
         self.wishes
@@ -275,7 +275,7 @@ impl Feed {
         }
     }
 
-    /// Ends the feed if it has no replica, and none that has left since a time could go on. Returns whether it did.
+    /// Ends the stream if it has no replica, and none that has left since a time could go on. Returns whether it did.
     pub fn end_if_unused(&self, since_ms: u64) -> bool {
         let mut state = self.state.lock();
         let (first, _) = state.backlog.extent();
@@ -288,7 +288,7 @@ impl Feed {
         is_unused
     }
 
-    /// Ends the feed. Returns the replicas that have begun to follow it.
+    /// Ends the stream. Returns the replicas that have begun to follow it.
     pub fn end(&self, reason: String) -> Vec<Arc<Replica>> {
         let mut state = self.state.lock();
         state.ended.get_or_insert(reason);
@@ -301,12 +301,12 @@ impl Feed {
     }
 }
 
-/// The feed of a node.
+/// A node's outbound replication: its current stream, and the state that outlasts one.
 pub struct Feeds {
     current: Mutex<Option<Arc<Feed>>, { place::TABLE }>,
-    /// Random; the end of the present feed's id, or of the next one's.
+    /// Random; the end of the present stream's id, or of the next one's.
     unique: Mutex<u128>,
-    /// The addresses of replicas with the modules whose probes they have failed, in any feed.
+    /// The addresses of replicas with the modules whose probes they have failed, in any stream.
     failed_probes: Mutex<BTreeSet<((String, u16), Module)>>,
     /// Changes when a replica acknowledges an offset, or leaves.
     pub acknowledged: watch::Sender<()>,
@@ -327,7 +327,7 @@ impl Default for Feeds {
 }
 
 impl Feeds {
-    /// Returns the feed, unless there is none or it has ended.
+    /// Returns the stream, unless there is none or it has ended.
     pub fn current(&self) -> Option<Arc<Feed>> {
         self.current
             .lock()
@@ -335,7 +335,7 @@ impl Feeds {
             .filter(|it| it.ended().is_none())
     }
 
-    /// Returns the replicas that follow the feed.
+    /// Returns the replicas that follow the stream.
     pub fn followers(&self) -> Vec<Arc<Replica>> {
         let mut replicas = self.current().map(|it| it.replicas()).unwrap_or_default();
         replicas.retain(|replica| replica.follows);
@@ -367,7 +367,7 @@ impl Feeds {
         self.syncs.iter().for_each(|count| count.store(0, Relaxed));
     }
 
-    /// Returns the replication id that the next feed will have. It begins like the id of the cluster, or of a node without one.
+    /// Returns the replication id that the next stream will have. It begins like the id of the cluster, or of a node without one.
     pub fn next_id(&self, node: &Node) -> String {
         let view = ClusterView::of(node);
         let own = match view.topology.cluster {
@@ -377,7 +377,7 @@ impl Feeds {
         format!("{own:.16}{:024x}", *self.unique.lock() >> 32)
     }
 
-    /// Adds a replica that goes on from an offset of the feed with an id; `None` if the backlog does not allow that.
+    /// Adds a replica that goes on from an offset of the stream with an id; `None` if the backlog does not allow that.
     pub fn resume(&self, replica: &Arc<Replica>, id: &[u8], offset: u64) -> Option<Arc<Feed>> {
         let feed = self.current().filter(|feed| feed.id.as_bytes() == id)?;
         // It may have the module by now, but not what it has missed.
@@ -394,7 +394,7 @@ impl Feeds {
         Some(feed)
     }
 
-    /// Adds a replica that needs a copy. If that begins a feed, the caller has to fill it and to answer the returned wishes.
+    /// Adds a replica that needs a full sync. If that begins a stream, the caller has to write it and answer the returned wishes.
     pub fn attach(
         &self,
         node: &Node,

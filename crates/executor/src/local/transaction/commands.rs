@@ -1,4 +1,4 @@
-//! Executes the commands of a unit, one after the other.
+//! Executes the commands of an `EXEC` or a script, one after the other.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -30,10 +30,10 @@ use crate::{CommandError, CommandResult, Deferred};
 
 /// Number of arguments up to which a write may build its effects before they are reserved.
 const UNRESERVED_ARGUMENTS: usize = 1024;
-/// Limits of the commands without keys in a unit that runs in place, where it holds up other requests.
+/// Limits of the commands without keys in a transaction that runs in place, where it holds up other requests.
 const REPEATABLE_BYTES_MAX: usize = 4096;
 const REPEATABLE_COMMANDS_MAX: u32 = 1024;
-/// Number of commands after which a unit that runs in place looks at the clock.
+/// Number of commands after which a transaction that runs in place looks at the clock.
 const CLOCK_EVERY: u32 = 8;
 
 const LINK_OUT_OF_REACH: &str = "ERR With 'redirect moved', a script can't reach the other key of this compaction rule. Give \
@@ -44,8 +44,8 @@ impl ClientTransaction<'_> {
     /// `later_bytes` to the log.
     ///
     /// # Errors
-    /// The log has no room yet, or the command takes long: the unit must be dropped and restarted. Or a script was
-    /// stopped: all changes of the unit must be undone.
+    /// The log has no room yet, or the command takes long: the transaction must be dropped and restarted. Or a script was
+    /// stopped: all changes of the transaction must be undone.
     pub fn run(
         &mut self,
         command: &'static Command,
@@ -179,7 +179,7 @@ impl ClientTransaction<'_> {
         Ok(())
     }
 
-    /// Executes the data command for which the unit was opened.
+    /// Executes the data command for which the transaction was opened.
     pub(crate) fn run_alone(&mut self, request: Request<'_>, out: &mut Vec<u8>) -> CommandResult {
         self.commands += 1;
         self.transaction
@@ -289,7 +289,7 @@ impl ClientTransaction<'_> {
             .map(|(deferred, _)| deferred)
     }
 
-    /// Registers the keys of a read for invalidation, if its client caches them. A cluster executes units apart from the
+    /// Registers the keys of a read for invalidation, if its client caches them. A cluster executes transactions outside the
     /// client's session, possibly on another node.
     #[inline]
     fn track(&mut self, spec: &CommandSpec, request: Request<'_>, is_in_script: bool) {

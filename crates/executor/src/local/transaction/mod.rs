@@ -1,4 +1,4 @@
-//! A unit: several commands that are executed as one transaction, with one log record (`MULTI`, scripts).
+//! A client's transaction (`EXEC` or a script): several commands in one engine transaction, with one log record.
 
 mod commands;
 
@@ -33,21 +33,21 @@ use crate::statistics::Pending;
 use crate::table::Command;
 use crate::{CommandError, CommandResult};
 
-/// Size of a unit's changes in bytes beyond which further writes are refused. A log record can't be larger, and one
+/// Size of a transaction's changes in bytes beyond which further writes are refused. A log record can't be larger, and one
 /// more command may add the largest possible value.
 pub(crate) const CHANGED_BYTES_MAX: usize = 1 << 30;
 
-/// Size of its writes' arguments from which a forwarded unit is not tried in place.
+/// Size of its writes' arguments from which a forwarded transaction is not tried in place.
 const IN_PLACE_BYTES_MAX: usize = 64 * 1024;
 /// Time after which it starts over on another thread, since other requests wait behind it.
 const IN_PLACE_FOR: Duration = Duration::from_millis(5);
 
-/// Refusal of a command on a database that is kept in another way than the one the unit began with.
+/// Refusal of a command whose database has another consistency mode than the one that the transaction began with.
 pub(crate) const OTHER_DATABASE: CommandError = CommandError::line(
     "ERR A script can't use both an eventually consistent database and a linearizable one (see COTERIE.POLICY)",
 );
 
-/// Context of a command that opens a unit.
+/// Context of a command that opens a transaction.
 pub struct Opening<'c> {
     /// The server.
     pub node: &'c Arc<Node>,
@@ -74,7 +74,7 @@ impl Opening<'_> {
     }
 }
 
-/// Locks and log room that a unit needs, gathered from its commands.
+/// Locks and log room that a transaction needs, gathered from its commands.
 #[derive(Default)]
 pub struct Reach<'k> {
     /// Keys whose partitions must be locked.
@@ -88,7 +88,7 @@ pub struct Reach<'k> {
 }
 
 impl<'k> Reach<'k> {
-    /// Returns whether a unit may be long, or may have to wait for a lock that a script holds.
+    /// Returns whether a transaction may be long, or may have to wait for a lock that a script holds.
     fn may_hold_up(&self, store: &Store) -> bool {
         let is_locked = |key: &&[u8]| store.lock_briefly(store.partition_of(key)).is_none();
         self.everything || self.bytes > IN_PLACE_BYTES_MAX || self.keys.iter().any(is_locked)
@@ -124,7 +124,7 @@ pub struct ClientTransaction<'u> {
     here: Option<&'u (PartitionId, Levels)>,
     transaction: Transaction<'u>,
     unsent_bytes: usize,
-    /// Database of its first command. `is_wide` tells whether the unit concerns others, too.
+    /// Database of its first command. `is_wide` tells whether the transaction concerns others, too.
     database: DatabaseId,
     is_wide: bool,
     began: u64,
@@ -139,7 +139,7 @@ pub struct ClientTransaction<'u> {
     is_repeatable: bool,
     /// Identity of the request if it must be executed exactly once.
     once: Option<Once>,
-    /// Lets a long command restart the unit on another thread, as long as all that it did can be undone.
+    /// Lets a long command restart the transaction on another thread, as long as all that it did can be undone.
     offload_policy: OffloadPolicy,
     /// When it has to [start over](ClientTransaction::restart_offloaded), if it runs in place.
     pub moves_at: Option<Instant>,
@@ -163,7 +163,7 @@ pub trait Remote {
     fn excused(&self) -> Rc<Cell<Duration>>;
 }
 
-/// Returns whether a unit holds up the other requests of its node, and so must start over on another thread once it is long.
+/// Returns whether a transaction holds up other requests of its node, and so must start over on another thread once it is long.
 fn is_in_place(session: &Session, offload_policy: &OffloadPolicy) -> bool {
     session.origin.forwarded && matches!(offload_policy, OffloadPolicy::Shared)
 }
@@ -203,7 +203,7 @@ impl<'u> ClientTransaction<'u> {
         let named = || Named {
             keys: (!reach.everything).then(|| reach.keys.clone()),
             writes: true,
-            // Units that are forwarded by themselves are aside however short they are.
+            // Transactions that are forwarded by themselves are offloaded however short they are.
             narrows: !reach.is_open && !session.origin.forwarded,
             // A later command may read the version of an earlier one.
             lets_others_write: false,
@@ -298,7 +298,7 @@ impl<'u> ClientTransaction<'u> {
         )
     }
 
-    /// Returns the transaction, to inspect the data of the following commands.
+    /// Returns the engine's transaction, to inspect the data of the following commands.
     pub fn data(&mut self) -> &mut Transaction<'u> {
         &mut self.transaction
     }
@@ -351,7 +351,7 @@ impl<'u> ClientTransaction<'u> {
         self.missed_key.is_none()
     }
 
-    /// Returns whether the unit may take its time on this thread.
+    /// Returns whether the transaction may take its time on this thread.
     pub fn offload_policy(&self) -> &OffloadPolicy {
         &self.offload_policy
     }
@@ -402,9 +402,8 @@ impl<'u> ClientTransaction<'u> {
         reserved.map_err(|error| CommandError::NoRoom(error, self.bytes_wanted(bytes)))
     }
 
-    /// Returns how much room to request from the log before the unit is restarted for a command that adds `bytes`. The
-    /// amount is twice what the unit has changed, so that a large unit is restarted a few times, and not for each
-    /// command.
+    /// Returns how much room to request from the log before the transaction is restarted for a command that adds `bytes`. The
+    /// amount is twice what it has changed, so that a large one is restarted a few times, and not for each command.
     fn bytes_wanted(&self, bytes: usize) -> usize {
         let changed = self.transaction.changed_bytes();
         (2 * changed + bytes).min(MAX_PAYLOAD.max(changed + bytes))
@@ -413,7 +412,7 @@ impl<'u> ClientTransaction<'u> {
     /// Checks that its client can get this reply, also after a failover.
     ///
     /// # Errors
-    /// The unit must be dropped.
+    /// The transaction must be dropped.
     pub fn check_reply(&mut self, reply: &[u8]) -> CommandResult {
         let has_effect = self.transaction.has_changes() || self.transaction.has_messages();
         if has_effect && self.replies.is_exceeded() {

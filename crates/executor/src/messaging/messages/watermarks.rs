@@ -15,10 +15,10 @@ use crate::node::Node;
 
 impl Node {
     pub(crate) fn source_of(&self, (database, key): (DatabaseId, &[u8])) -> Source {
-        let merges = self
+        let is_eventual = self
             .others()
             .is_some_and(|it| it.routes().policy(database).merges());
-        (self.engine.store().partition_of(key), mode(merges))
+        (self.engine.store().partition_of(key), mode(is_eventual))
     }
 
     /// Notes that a watermark has to follow an event.
@@ -76,15 +76,15 @@ impl Node {
         sent
     }
 
-    /// Takes in the watermarks of another node, or of this one.
+    /// Applies the watermarks of another node, or of this one.
     pub(crate) fn hear_watermarks(
         &self,
         sender: Option<NodeId>,
         watermarks: &[PartitionWatermark],
     ) {
         let mut all = self.messages.watermarks.lock();
-        for &(partition, merges, before) in watermarks {
-            let known = all.entry((partition, mode(merges))).or_default();
+        for &(partition, is_eventual, before) in watermarks {
+            let known = all.entry((partition, mode(is_eventual))).or_default();
             if before > known.before {
                 *known = Watermark { before, sender };
             }
@@ -128,8 +128,8 @@ impl Node {
     }
 }
 
-fn mode(merges: bool) -> ConsistencyMode {
-    if merges {
+fn mode(is_eventual: bool) -> ConsistencyMode {
+    if is_eventual {
         ConsistencyMode::Eventual
     } else {
         ConsistencyMode::Linearizable

@@ -207,17 +207,17 @@ impl Detours {
 pub(super) struct Arrivals(Option<u64>);
 
 impl Arrivals {
-    /// Returns whether a frame is news. Repetitions before the first new frame may have reached this node before it
+    /// Returns whether a frame is new. Repetitions before the first new frame may have reached this node before it
     /// restarted.
     pub fn admit(&mut self, envelope: &Envelope<'_>) -> bool {
-        let is_news = match self.0 {
+        let is_new = match self.0 {
             Some(last) => envelope.number > last,
             None => !envelope.is_repeated,
         };
-        if is_news {
+        if is_new {
             self.0 = Some(envelope.number);
         }
-        is_news
+        is_new
     }
 }
 

@@ -114,7 +114,7 @@ impl Node {
         }
     }
 
-    /// Takes in the counts of another node.
+    /// Stores the counts that another node reports.
     pub(super) fn hear_subscribers(&self, from: NodeId, is_complete: bool, counts: Vec<Count<'_>>) {
         let mut others = self.remote.others.lock();
         let known = &mut others.entry(from).or_default().subscribers;
