@@ -1,6 +1,6 @@
 //! One node's durable data: transactions, crash recovery, checkpoints, expiry, eviction and the disk tier.
 //!
-//! It must not know of commands, clients or the network.
+//! It must not know of commands, clients or the network. `crates/engine/README.md` describes its design.
 //!
 //! This crate is internal, and may change in any version.
 
@@ -181,7 +181,7 @@ pub struct Engine {
     /// See [`Engine::track_written_keys`].
     tracks_written_keys: AtomicBool,
     /// Shared with each full resynchronization that this node sends.
-    fillings: Arc<()>,
+    outbound_snapshots: Arc<()>,
     unlogged_locks: transaction::unlogged_locks::UnloggedLocks,
     /// See [`Engine::set_sibling_databases`].
     sibling_databases: ArcSwap<Databases>,
@@ -236,11 +236,11 @@ impl Engine {
 
     /// Has renames log their values while the result lives. A full resynchronization could have to begin again after each otherwise.
     pub fn announce_snapshot_transfer(&self) -> Arc<()> {
-        self.fillings.clone()
+        self.outbound_snapshots.clone()
     }
 
-    fn is_filling_replica(&self) -> bool {
-        Arc::strong_count(&self.fillings) > 1
+    fn is_sending_snapshot(&self) -> bool {
+        Arc::strong_count(&self.outbound_snapshots) > 1
     }
 
     /// Sets the databases that keep concurrent values of a string as siblings.

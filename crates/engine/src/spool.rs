@@ -1,4 +1,4 @@
-//! The last resort for parts of a copy that have no room in memory: they wait in a temporary file.
+//! The last resort for parts of a value's snapshot that have no room in memory: they wait in a temporary file.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,7 +19,7 @@ use crate::Engine;
 const REMEMBERED_KEYS: usize = 256;
 const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
 
-/// The keys whose snapshots were lost lately. A copy that begins again spools them, so that it ends under any load.
+/// The keys whose snapshots were lost lately. A transfer that begins again spools them, so that it ends under any load.
 #[derive(Default)]
 pub(crate) struct Interruptions(Mutex<VecDeque<(Box<[u8]>, Instant)>>);
 

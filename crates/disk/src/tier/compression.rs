@@ -1,4 +1,4 @@
-//! Zstandard frames, for values, backups and copies between nodes.
+//! Zstandard frames, for values, backups and transfers between nodes.
 
 use std::cell::RefCell;
 use std::io::Cursor;

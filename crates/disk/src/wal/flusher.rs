@@ -240,7 +240,7 @@ impl Flusher {
         }
     }
 
-    /// Where overwriting takes new disk space, tells the tail from time to time how much is free.
+    /// Where overwriting takes new disk space, reports the free space to the tail from time to time.
     fn look_at_space(&mut self, tail: &mut MutexGuard<'_, Tail>) {
         let shared = &self.shared;
         let is_recent = |last: Instant| last.elapsed() < LOOK_INTERVAL;

@@ -70,7 +70,7 @@ pub(crate) struct Shared {
     /// Wakes tasks in `Log::wait_for_growth`.
     pub(crate) growth: Notify,
     /// Set when `growth` has woken only one task, which then has to wake the others.
-    pub(crate) growth_is_news: AtomicBool,
+    pub(crate) must_relay_growth: AtomicBool,
     pub(super) heralds: Heralds,
     pub(crate) on_sync_failure: Mutex<SyncFailureHook>,
     pub(super) statistics: Mutex<SyncStatistics>,
@@ -147,7 +147,7 @@ impl Shared {
             kept_free: Mutex::new(Box::new(|| 0)),
             short: Notify::new(),
             growth: Notify::new(),
-            growth_is_news: AtomicBool::new(false),
+            must_relay_growth: AtomicBool::new(false),
             heralds: Heralds::default(),
             on_sync_failure: Mutex::new(parts.on_sync_failure),
             statistics: Mutex::default(),

@@ -110,7 +110,7 @@ impl Log {
             grown.await;
             // The appender wakes one task, which wakes the others: they most likely run on its thread, where waking
             // them is cheap.
-            if shared.growth_is_news.swap(false, Ordering::AcqRel) {
+            if shared.must_relay_growth.swap(false, Ordering::AcqRel) {
                 shared.growth.notify_waiters();
             }
         }

@@ -61,7 +61,7 @@ impl Shared {
             self.flush.notify_one();
         }
         if followers {
-            self.growth_is_news.store(true, Ordering::Release);
+            self.must_relay_growth.store(true, Ordering::Release);
             self.growth.notify_one();
         }
     }

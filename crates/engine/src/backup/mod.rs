@@ -146,8 +146,8 @@ pub struct Change<'a> {
     /// End of the record in the log. It also tells transactions apart, so those of a follower's batch have ascending
     /// offsets within their record instead. No read can begin at those.
     pub end: LogOffset,
-    /// The next item of the partition's history. Empty if the history breaks off: the node's copy was emptied or replaced, so
-    /// its earlier records may be changes that were never chosen.
+    /// The next item of the partition's history. Empty if the history breaks off: the node's replica was emptied or replaced, so
+    /// its earlier records may be changes that were never committed.
     pub item: &'a [u8],
 }
 
@@ -286,8 +286,8 @@ impl Engine {
 
 fn breaks_history(record: &Section<'_>) -> bool {
     match record.decoded() {
-        Ok(Payload::Filled(_) | Payload::MovedAway | Payload::MovingHere(_)) => true,
-        Ok(Payload::Copy(copy)) => matches!(copy.state(), State::SnapshotTransfer(_)),
+        Ok(Payload::SnapshotChunk(_) | Payload::MovedAway | Payload::MovingHere(_)) => true,
+        Ok(Payload::Replica(replica)) => matches!(replica.state(), State::SnapshotTransfer(_)),
         _ => false,
     }
 }

@@ -43,7 +43,7 @@ struct Tracer {
 }
 
 impl Tracer {
-    /// Returns whether the next ordered change is replayed.
+    /// Returns whether the next linearizable change is replayed.
     fn admits(&mut self, record: Option<TransactionRecord>, time_ms: u64, until_ms: u64) -> bool {
         self.trace.records.extend(record);
         let count = self.trace.records.len();
@@ -86,12 +86,12 @@ impl Rebuilt {
         }
     }
 
-    /// Tells the time of the latest change that the base may have. No [`ConsistentCut`] goes back before it.
+    /// Sets the time of the latest change that the base may have. No [`ConsistentCut`] goes back before it.
     pub fn set_base_time(&mut self, time_ms: u64) {
         self.tracer.base_ms = time_ms;
     }
 
-    /// Makes the history end where a cut has this partition. Call it before any items are taken in.
+    /// Makes the history end where a cut has this partition. Call it before any items are applied.
     pub fn end_at(&mut self, cut: &ConsistentCut, partition: usize) {
         self.tracer.limit = cut.kept.get(partition).copied();
     }
@@ -224,8 +224,8 @@ impl Rebuilt {
             true => Ok(()),
             false => visit(database, entry),
         };
-        let subpartitions = store.lock(ONLY).consistency_modes();
-        for mode in subpartitions {
+        let modes = store.lock(ONLY).consistency_modes();
+        for mode in modes {
             let lock = || {
                 let mut partition = store.lock(ONLY);
                 partition.show(mode);

@@ -9,7 +9,7 @@ use super::{Change, HistoryError, Item};
 use crate::Engine;
 use crate::records::{EFFECTS, Payload, effects_of};
 
-/// A term, and an offset in its leader's log. Replicas at the same position have had the same ordered changes.
+/// A term, and an offset in its leader's log. Replicas at the same position have had the same linearizable changes.
 pub type Position = (u64, u64);
 
 /// Identity of a write to an eventually consistent database. It is the same in the logs of all replicas.
@@ -31,10 +31,10 @@ impl MergedWrite<'_> {
 }
 
 /// Returns `None` before the first term and during a full resynchronization, when no other replica is known to be equal.
-fn position_of(copy: &ReplicaState) -> Option<Position> {
-    let position = copy.position();
+fn position_of(replica: &ReplicaState) -> Option<Position> {
+    let position = replica.position();
     let is_shared =
-        position.term != Term::ZERO && !matches!(copy.state(), State::SnapshotTransfer(_));
+        position.term != Term::ZERO && !matches!(replica.state(), State::SnapshotTransfer(_));
     is_shared.then_some((position.term.to_bits(), position.end.to_u64()))
 }
 
@@ -47,7 +47,7 @@ impl<'a> Change<'a> {
             Payload::Effects(_) | Payload::ChangedOver(_) => Some((before?.0, end)),
             Payload::Followed(shipped, _) => Some((before?.0, shipped.end.to_u64())),
             Payload::Start(start) => Some((start.term.to_bits(), end)),
-            Payload::Copy(copy) | Payload::Joined(copy, _) => position_of(&copy),
+            Payload::Replica(replica) | Payload::Joined(replica, _) => position_of(&replica),
             Payload::Alone => None,
             _ => before,
         }

@@ -17,10 +17,10 @@ pub struct Unaligned(BTreeMap<Position, Range<u64>>);
 impl Unaligned {
     fn note(&mut self, item: &Item<'_>, floor_ms: u64) {
         if item.kind == JOINED
-            && let Some(Payload::Joined(copy, changes)) = item.decoded()
+            && let Some(Payload::Joined(replica, changes)) = item.decoded()
         {
             for change in decode_changes(changes).unwrap_or_default() {
-                let transaction = (copy.position().term.to_bits(), change.end.to_u64());
+                let transaction = (replica.position().term.to_bits(), change.end.to_u64());
                 let time_ms = change.version.millis();
                 let times = self.0.entry(transaction).or_insert(time_ms..time_ms);
                 *times = times.start.min(time_ms)..times.end.max(time_ms).max(floor_ms);

@@ -19,7 +19,7 @@ impl Engine {
         self.log.room(RECORD_BYTES).is_ok()
     }
 
-    /// Logs the expiries of the shown half, outside of a transaction.
+    /// Logs the expiries of the shown subpartition, outside of a transaction.
     pub(crate) fn flush_expiries(&self, guard: &mut PartitionGuard<'_>) {
         if guard.has_unlogged() {
             let version = guard.adopt(Version::ZERO);
@@ -45,7 +45,7 @@ impl Engine {
         (version, time_ms): (Version, u64),
         expired: &[Expired],
     ) {
-        // Replicas that merge each log their own expiries, as deletions that lose to everything and go to no peer.
+        // Eventually consistent replicas each log their own expiries, as deletions that lose to everything and go to no peer.
         let (kind, stamped, timing) = match guard.is_eventually_consistent() {
             true => (RECEIVED, Version::ZERO, Timing::default()),
             false => (EFFECTS, version, self.timing(version, time_ms)),

@@ -93,7 +93,7 @@ impl Engine {
     /// Returns the position of a partition that is locked as a whole.
     pub fn change_position(&self, guard: &PartitionGuard<'_>) -> Position {
         match guard.replica() {
-            Some(copy) => copy.position(),
+            Some(replica) => replica.position(),
             None => self.standalone_position(self.log.appended()),
         }
     }

@@ -14,7 +14,7 @@ use crate::linearizable::history::Cursor;
 use crate::records::payloads::LoggedChange;
 use crate::records::sections::{self, Section};
 use crate::records::{
-    CHANGED_OVER, COPY, EFFECTS, FORGET, JOINED, MODES, Payload, REPLAYED, REWOUND, START,
+    CHANGED_OVER, EFFECTS, FORGET, JOINED, MODES, Payload, REPLAYED, REPLICA_STATE, REWOUND, START,
 };
 
 /// The state of reading one partition.
@@ -163,10 +163,10 @@ impl Track {
             return Some(());
         }
         // The server becomes a cluster, whose first term goes on from here.
-        let Ok(Payload::Copy(copy)) = record.decoded() else {
+        let Ok(Payload::Replica(replica)) = record.decoded() else {
             return None;
         };
-        let position = copy.position();
+        let position = replica.position();
         let anchor = Anchor {
             position,
             version: Version::ZERO,
@@ -196,13 +196,15 @@ impl Engine {
         while let Some((from, first)) = ahead.iter().map(|(id, it)| (it.from, *id)).min() {
             let visit = |record: &Record<'_>| {
                 for section in sections::of(record).flatten() {
-                    if matches!(section.kind, REPLAYED | COPY)
+                    if matches!(section.kind, REPLAYED | REPLICA_STATE)
                         && (ahead.get(&section.partition)).is_some_and(|it| it.from < section.end)
                         && let Some(track) = ahead.remove(&section.partition)
                     {
                         match section.decoded() {
                             Ok(Payload::Replayed(it)) => track.first_missed = Some(it.position),
-                            Ok(Payload::Copy(it)) if it.is_in_sync() => track.first_missed = None,
+                            Ok(Payload::Replica(it)) if it.is_in_sync() => {
+                                track.first_missed = None
+                            }
                             _ => {}
                         }
                     }
@@ -287,8 +289,8 @@ fn is_out_of_sync_after(record: &Section<'_>) -> Option<bool> {
     match record.kind {
         REPLAYED | REWOUND => Some(true),
         START => Some(false),
-        COPY | JOINED => match record.decoded().ok()? {
-            Payload::Copy(copy) | Payload::Joined(copy, _) => Some(!copy.is_in_sync()),
+        REPLICA_STATE | JOINED => match record.decoded().ok()? {
+            Payload::Replica(replica) | Payload::Joined(replica, _) => Some(!replica.is_in_sync()),
             _ => None,
         },
         _ => None,
@@ -299,8 +301,8 @@ fn is_out_of_sync_after(record: &Section<'_>) -> Option<bool> {
 fn switch_of(record: &Section<'_>, last_kind: u8, at: Position) -> Option<LoggedChange<'static>> {
     let position = match (last_kind, record.kind) {
         (_, CHANGED_OVER) => Position::new(at.term, record.end),
-        (MODES, COPY) => match record.decoded() {
-            Ok(Payload::Copy(copy)) if copy.is_in_sync() => copy.position(),
+        (MODES, REPLICA_STATE) => match record.decoded() {
+            Ok(Payload::Replica(replica)) if replica.is_in_sync() => replica.position(),
             _ => return None,
         },
         _ => return None,

@@ -1,18 +1,18 @@
 //! Format of the blocks of a checkpoint, and how they are restored into a partition.
 //!
 //! A block consists of its form `u8`, the database `u16`, and entries. An entry consists of the version `u64`, access
-//! bits `u32`, length `u32`, and that many bytes of effects that recreate it. In a replicated partition, the effects
+//! bits `u32`, length `u32`, and that many bytes of effects that recreate it. In an eventually consistent database, the effects
 //! are stamped (form [`STAMPED`]). A large value is split into several entries, of which the last has its version.
 //! If its snapshot is lost meanwhile, that one deletes it.
 //!
 //! Keys whose values are on disk, compressed or damaged have blocks of their own, with a stub in place of the effects. Such
 //! a block is usually compressed: the form [`COMPRESSED`] is followed by a Zstandard frame with the whole block.
 //!
-//! A partition of a cluster begins with a block of form [`COPY`], what is known of its copy and, while history is retained,
-//! its index of the log; and one of form [`MODES`] if
-//! replicas merge databases: its latest version there `u64`, then which ones. These databases come last. They begin with a
-//! block of form [`MARKS`]: the stable horizon `u64`, the epoch `u64` in which the partition was joined, then the last `Clear`
-//! of each database: database `u16`, version `u64`, incarnation `u16`. All numbers are little-endian.
+//! A partition of a cluster begins with a block of form [`REPLICA_STATE`]: the replica's state and, while history is retained,
+//! its index of the log. If it has eventually consistent databases, a block of form [`MODES`] follows: their latest version
+//! `u64`, then which ones they are. These databases come last. They begin with a block of form [`MARKS`]: the garbage-collection
+//! (GC) watermark `u64`, the epoch `u64` in which the partition was joined, then the last `Clear` of each database: database
+//! `u16`, version `u64`, incarnation `u16`. All numbers are little-endian.
 
 use coterie_consensus::ReplicaState;
 use coterie_disk::tier::compression;
@@ -29,17 +29,17 @@ use crate::records::payloads::{REPLICA_BYTES, decode_replica, encode_replica, nu
 /// Size of a block's form and database, in bytes.
 pub(super) const HEADER_BYTES: usize = 3;
 
-/// Form of a block with keys whose changes have one order.
+/// Form of a block with keys of a linearizable database.
 const PLAIN: u8 = 1;
 /// Form of a block with stamped states of keys, including deleted ones.
 const STAMPED: u8 = 2;
-/// Form of a block with the state of what replicas merge as a whole.
+/// Form of a block with the [`Marks`] of the eventually consistent subpartition.
 const MARKS: u8 = 3;
-/// Form of a block with what is known of the copy of an ordered partition.
-const COPY: u8 = 4;
-/// Form of a block that tells which databases replicas merge.
+/// Form of a block with the [`ReplicaState`] of a linearizable partition.
+const REPLICA_STATE: u8 = 4;
+/// Form of a block that lists the eventually consistent databases.
 const MODES: u8 = 5;
-/// Forms of blocks with the stubs of the ordered and of the merging databases.
+/// Forms of blocks with the stubs of the linearizable and of the eventually consistent databases.
 const STUBS: u8 = 6;
 const STAMPED_STUBS: u8 = 7;
 /// Form of a block that contains another one.
@@ -48,7 +48,7 @@ const COMPRESSED: u8 = 8;
 const PAGES: u8 = 9;
 /// Form of a block with the time of a partition `u64`. Without one, that is the time of the version at which its walk began.
 const TIME: u8 = 10;
-/// Form of a block with the [`Progress`] of a resynchronization, which follows that of form [`COPY`].
+/// Form of a block with the [`Progress`] of a resynchronization, which follows that of form [`REPLICA_STATE`].
 const PROGRESS: u8 = 11;
 /// Form of a block with one entry: the requests that were executed during the walk, with their replies.
 const REQUESTS: u8 = 12;
@@ -109,7 +109,7 @@ pub(super) fn begin(partition: &Partition, database: DatabaseId, block: &mut Vec
     }
 }
 
-/// Begins a block for a partition that is not replicated.
+/// Begins a block for a linearizable database.
 pub(crate) fn begin_plain(database: DatabaseId, block: &mut Vec<u8>) {
     block.push(PLAIN);
     block.extend_from_slice(&database.0.to_le_bytes());
@@ -148,7 +148,7 @@ pub(crate) fn encode_part<E>(
     has_more
 }
 
-/// Appends the block with which that begins what replicas merge.
+/// Appends the block that begins the eventually consistent subpartition.
 pub(super) fn encode_marks(partition: &Partition, block: &mut Vec<u8>) {
     block.push(MARKS);
     block.extend_from_slice(&[0; 2]);
@@ -161,7 +161,7 @@ pub(super) fn encode_marks(partition: &Partition, block: &mut Vec<u8>) {
     }
 }
 
-/// Appends the block that tells which databases replicas merge, and the latest version there.
+/// Appends the block that lists the eventually consistent databases, and their latest version.
 pub(super) fn encode_modes(modes: &Modes, latest: Version, block: &mut Vec<u8>) {
     block.push(MODES);
     block.extend_from_slice(&[0; 2]);
@@ -169,11 +169,11 @@ pub(super) fn encode_modes(modes: &Modes, latest: Version, block: &mut Vec<u8>) 
     modes.encode(block);
 }
 
-/// Appends the block that an ordered partition begins with.
-pub(super) fn encode_linearizable(copy: &ReplicaState, block: &mut Vec<u8>) {
-    block.push(COPY);
+/// Appends the block with the replica's state, with which a linearizable partition begins.
+pub(super) fn encode_linearizable(replica: &ReplicaState, block: &mut Vec<u8>) {
+    block.push(REPLICA_STATE);
     block.extend_from_slice(&[0; 2]);
-    encode_replica(copy, block);
+    encode_replica(replica, block);
 }
 
 /// Appends the block with a partition's time, which follows that of [`encode_linearizable`].
@@ -216,16 +216,16 @@ fn restore_requests(
     Ok(())
 }
 
-/// State of a replicated partition as a whole.
+/// The state of an eventually consistent subpartition besides its keys.
 struct Marks {
-    horizon: Version,
+    gc_watermark: Version,
     joined: Epoch,
     /// The last `Clear` of each database.
     floors: Vec<(DatabaseId, Stamp)>,
 }
 
 fn decode_marks(bytes: &[u8]) -> Option<Marks> {
-    let (horizon, rest) = bytes.split_first_chunk()?;
+    let (gc_watermark, rest) = bytes.split_first_chunk()?;
     let (joined, rest) = rest.split_first_chunk()?;
     let floors = rest.chunks(12).map(|floor| {
         let (database, floor) = floor.split_first_chunk()?;
@@ -236,13 +236,13 @@ fn decode_marks(bytes: &[u8]) -> Option<Marks> {
         Some((database, Stamp::new(version, incarnation)))
     });
     Some(Marks {
-        horizon: Version::from_bits(u64::from_le_bytes(*horizon)),
+        gc_watermark: Version::from_bits(u64::from_le_bytes(*gc_watermark)),
         joined: Epoch(u64::from_le_bytes(*joined)),
         floors: floors.collect::<Option<_>>()?,
     })
 }
 
-/// Restores keys whose changes have one order from a block. Returns their number.
+/// Restores keys of a linearizable database from a block. Returns their number.
 pub(crate) fn restore_plain(
     partition: &mut Partition,
     block: &[u8],
@@ -337,20 +337,20 @@ pub(crate) fn restore_block(
             let marks = rest.get(2..).and_then(decode_marks).ok_or(Problem::Block)?;
             partition.merge_all_if_untold();
             partition.set_joined(marks.joined);
-            // Tombstones are held until all blocks are restored, since the blocks have changes from before the horizon.
+            // Tombstones are held until all blocks are restored, since the blocks have changes from before the GC watermark.
             partition.hold_tombstones(true);
-            partition.set_gc_watermark(marks.horizon);
+            partition.set_gc_watermark(marks.gc_watermark);
             for (database, floor) in marks.floors {
                 partition.merge(database, &Effect::Clear, floor, access);
             }
             Ok(0)
         }
-        COPY => {
-            let copy = rest
+        REPLICA_STATE => {
+            let replica = rest
                 .get(2..)
                 .and_then(decode_replica)
                 .ok_or(Problem::Block)?;
-            partition.change_replica(|own| *own = copy);
+            partition.change_replica(|own| *own = replica);
             if let Some(encoded @ [_, ..]) = rest.get(2 + REPLICA_BYTES..)
                 && let Some(index) = partition.log_index()
             {

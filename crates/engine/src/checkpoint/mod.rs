@@ -1,10 +1,10 @@
 //! Checkpoints: files with all entries, written in slices while writes go on. Older parts of the log can then be
 //! deleted.
 //!
-//! `blocks.rs` documents the content of a file's blocks. The metadata of a file consists of the number of partitions
-//! and the format, `u16` each, then pairs of an incarnation `u16` and the offset `u64` up to which its records were received: those
-//! that are merged, a pair of zeros, and changes that have one order. While history is retained, a pair of zero and `u64::MAX`
-//! and the state of that follow.
+//! `blocks.rs` documents the content of a file's blocks. The metadata of a file consists of the number of partitions and the
+//! format, `u16` each, then pairs of an incarnation `u16` and the offset `u64` up to which its records were received: first the
+//! pairs for eventually consistent databases, then a pair of zeros, then those for linearizable ones. While history is retained,
+//! a pair of zero and `u64::MAX` and the state of that follow.
 
 mod blocks;
 mod cold;

@@ -19,8 +19,8 @@ use crate::{Engine, MANY};
 
 type Guards<'a> = SmallVec<PartitionGuard<'a>, 1>;
 
-/// For each incarnation, the offset in its log up to which everything for this node has been received: of what replicas merge, and
-/// of changes that have one order.
+/// For each consistency mode and incarnation, the offset in the incarnation's log up to which this node has received all changes
+/// that are meant for it.
 #[derive(Default)]
 pub(crate) struct Marks(Mutex<BTreeMap<(ConsistencyMode, Incarnation), LogOffset>>);
 
@@ -36,7 +36,7 @@ impl Marks {
         found.unwrap_or(LogOffset::ZERO)
     }
 
-    /// Returns all marks of a half. States of keys come from no incarnation, and have none.
+    /// Returns all marks of a consistency mode. States of keys come from no incarnation, and have none.
     pub fn all(&self, mode: ConsistencyMode) -> Vec<(Incarnation, LogOffset)> {
         let marks = self.0.lock();
         let those = marks
@@ -49,12 +49,12 @@ impl Marks {
 }
 
 impl Engine {
-    /// Returns the offset in an incarnation's log up to which everything for this node has been received, of one half.
+    /// Returns the offset in an incarnation's log up to which this node has received all of its changes in a consistency mode.
     pub fn received(&self, mode: ConsistencyMode, origin: Incarnation) -> LogOffset {
         self.marks.get(mode, origin)
     }
 
-    /// Records the offset in the origin's log up to which everything for this node has been received, of one half.
+    /// Records the offset in the origin's log up to which this node has received all of its changes in a consistency mode.
     pub fn note_received(&self, mode: ConsistencyMode, origin: Incarnation, offset: LogOffset) {
         self.marks.raise(mode, origin, offset);
     }
@@ -139,7 +139,7 @@ impl Engine {
             self.log.appended()
         };
         self.unlock(guards);
-        self.tell_merged(database, effects);
+        self.notify_remote_changes(database, effects);
         Ok(offset)
     }
 
@@ -171,7 +171,7 @@ impl Engine {
             self.waited_keys.changed(database, state);
         }
         self.unlock(guards);
-        self.tell_merged(database, state);
+        self.notify_remote_changes(database, state);
         Ok(())
     }
 
@@ -218,7 +218,8 @@ impl Engine {
         }
     }
 
-    /// Empties a partition, unless this node leads it: then it has the only copy that others can go on from, as far as it knows.
+    /// Empties a partition, unless this node leads it: then it has the only replica that others can continue from, as far as it
+    /// knows.
     fn empty(&self, guard: &mut PartitionGuard<'_>) {
         if !(guard.is_linearizable_replica() && guard.is_led()) {
             guard.index_position(self.log.appended());
@@ -234,7 +235,7 @@ impl Engine {
     pub fn join(&self, partition: PartitionId, since: Epoch) {
         let mut guard = self.store.lock(partition);
         if guard.joined_since() < since {
-            // An ordered copy may have gaps from the time between two moves here.
+            // A linearizable replica may have gaps from the time between two moves here.
             self.empty(&mut guard);
         }
         guard.show(ConsistencyMode::Eventual);
@@ -244,7 +245,7 @@ impl Engine {
             let garbage = guard.take_garbage();
             guard.show(ConsistencyMode::Linearizable);
             // Changes may have passed by between two moves here.
-            if (guard.replica()).is_some_and(|copy| copy.is_in_sync() && !copy.leads()) {
+            if (guard.replica()).is_some_and(|replica| replica.is_in_sync() && !replica.leads()) {
                 guard.change_replica(ReplicaState::miss);
                 self.log_replica(&mut guard);
             }
@@ -362,7 +363,7 @@ impl Engine {
     pub fn tidy(&self, partition: PartitionId, work: impl FnOnce(&mut Partition)) {
         let mut guard = self.store.lock_eventual(partition);
         work(&mut guard);
-        // A horizon removes the keys that expired before it, and consumers take those for delivered.
+        // Raising the GC watermark removes the keys that expired before it, and consumers take those for delivered.
         if guard.has_unlogged() && self.has_room_for_expiries() {
             self.flush_expiries(&mut guard);
         }

@@ -1,7 +1,7 @@
 //! Lets a replica acknowledge a leader's changes as soon as they are logged, while a long one is still being applied.
 //!
 //! A thread holds the partition's lock from before the long change is logged until it has applied all that came behind
-//! it: the *backlog*. So whoever gets the lock finds everything that is in the log, and nothing else changes the copy.
+//! it: the *backlog*. So whoever gets the lock finds everything that is in the log, and nothing else changes the replica.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,8 +43,8 @@ pub(crate) struct Backlogs {
 }
 
 struct Backlog {
-    /// The copy and its version as they will be when everything is applied.
-    copy: ReplicaState,
+    /// The replica's state and version as they will be when the backlog is applied.
+    replica: ReplicaState,
     version: Version,
     waiting: VecDeque<(Change, Box<[u8]>)>,
     /// The memory of those; `None` if none may wait.
@@ -56,7 +56,7 @@ struct Backlog {
 impl Backlog {
     fn of(guard: &PartitionGuard<'_>, reserved: Option<Reservation>) -> Backlog {
         Backlog {
-            copy: guard.replica().cloned().unwrap_or_default(),
+            replica: guard.replica().cloned().unwrap_or_default(),
             version: guard.version(),
             waiting: VecDeque::new(),
             reserved,
@@ -77,9 +77,9 @@ impl Backlog {
         }
     }
 
-    /// Returns the version that a change is going to have here; `None` if the copy does not take it.
+    /// Returns the version that a change is going to have here; `None` if the replica does not accept it.
     fn take(&mut self, change: &Change, checked: Checked) -> Option<Version> {
-        if !self.copy.take(change.from, change.end) {
+        if !self.replica.take(change.from, change.end) {
             return None;
         }
         let first = change.version.max(self.version.successor());
@@ -102,10 +102,10 @@ impl Backlogs {
         self.is_any.load(Ordering::Relaxed)
     }
 
-    /// Returns the copy of a partition with all of its backlog, if it has one.
+    /// Returns the state that a replica will have after its backlog; `None` if it has no backlog.
     pub fn replica_of(&self, partition: PartitionId) -> Option<ReplicaState> {
         let all = self.is_any().then(|| self.all.lock())?;
-        all.get(&partition).map(|backlog| backlog.copy.clone())
+        all.get(&partition).map(|backlog| backlog.replica.clone())
     }
 
     fn begin(&self, partition: PartitionId, backlog: Backlog) {
@@ -124,7 +124,7 @@ impl Backlogs {
         }
         // Otherwise a recovery would take the wrong records for part of a checkpoint.
         debug_assert_eq!(guard.version(), backlog.version);
-        debug_assert_eq!(guard.replica(), Some(&backlog.copy));
+        debug_assert_eq!(guard.replica(), Some(&backlog.replica));
         self.end(all, guard.id());
         None
     }
@@ -159,7 +159,7 @@ impl Drop for HeldForLong<'_> {
 }
 
 impl Engine {
-    /// Keeps others from blocking at the lock of a copy, while the stream of its leader waits.
+    /// Keeps others from blocking at the lock of a replica, while the stream of its leader waits.
     pub(crate) fn hold_for_long(&self, guard: &PartitionGuard<'_>) -> HeldForLong<'_> {
         // Nobody would apply a change, so there is no room for one.
         let (backlog, partition) = (Backlog::of(guard, None), guard.id());
@@ -173,8 +173,8 @@ impl Engine {
         }
     }
 
-    /// Like [`Engine::follow`] for a copy that is not being filled, unless that would hold up the thread. Then the change
-    /// waits for [`Engine::room_for_backlog`], and goes to [`Engine::follow_long`].
+    /// Like [`Engine::follow`] for a replica that is not receiving a snapshot, unless that would hold up the thread. Then the
+    /// change waits for [`Engine::room_for_backlog`], and goes to [`Engine::follow_long`].
     #[inline]
     pub fn follow_short(&self, change: Change, effects: &[u8]) -> Result<Logged, TakesLong> {
         if effects.len() > LONG_CHANGE_BYTES && has_threads() {
@@ -193,7 +193,7 @@ impl Engine {
             }
         }
         let guard = self.store.lock(change.partition);
-        // To a copy that waits to be filled, each edit of a large string would look like long padding, and take a thread.
+        // To a replica that waits for a snapshot, each edit of a large string would look like long padding, and take a thread.
         if guard
             .replica()
             .is_some_and(|it| !it.would_take(change.from, change.end))
@@ -237,7 +237,7 @@ impl Engine {
         let own = self.log_followed(&change, version, effects);
         backlog.waiting.push_back((change, effects.into()));
         drop(all);
-        self.tell_merged(change.database, effects);
+        self.notify_remote_changes(change.database, effects);
         Some(Ok(Some(own)))
     }
 
@@ -264,8 +264,8 @@ impl Engine {
             .await;
     }
 
-    /// Like [`Engine::follow`] for a copy that is not being filled. Blocks until the change is logged, and leaves it to
-    /// a new backlog.
+    /// Like [`Engine::follow`] for a replica that is not receiving a snapshot. Blocks until the change is logged, and leaves it
+    /// to a new backlog.
     pub fn follow_long(
         self: &Arc<Self>,
         change: Change,
@@ -285,12 +285,12 @@ impl Engine {
         let own = logged.recv().ok();
         if own.is_some() {
             // A client that reads the keys again waits for the lock.
-            self.tell_merged(change.database, effects);
+            self.notify_remote_changes(change.database, effects);
         }
         Ok(own)
     }
 
-    /// Logs a change and sends the end of its record, unless the copy does not take it. Then applies it, and its backlog.
+    /// Logs a change and sends the end of its record, unless the replica does not accept it. Then applies it, and its backlog.
     fn run_backlog(
         &self,
         change: Change,
@@ -322,7 +322,10 @@ impl Engine {
     fn apply_logged(&self, guard: &mut PartitionGuard<'_>, change: &Change, effects: &[u8]) {
         let _loaded = self.load_for(guard, change.database, effects);
         let applied = self.apply_next(guard, change, effects);
-        assert!(applied.is_some(), "a copy takes what its backlog took");
+        assert!(
+            applied.is_some(),
+            "a replica accepts what its backlog has accepted"
+        );
         self.waited_keys.changed(change.database, effects);
     }
 }

@@ -136,7 +136,7 @@ pub struct Deferred {
     derived: Derived,
     /// Whether a string may be split.
     pub(crate) splits_strings: bool,
-    /// Whether replicas merge the keys, and so take only collections in parts.
+    /// Whether the keys are eventually consistent. Their receivers accept only collections in parts.
     is_merged: bool,
     interruptions: Arc<Interruptions>,
     /// For the latest block.

@@ -55,10 +55,10 @@ impl Engine {
         if lost.is_empty() {
             return true;
         }
-        let mut is_whole = true;
+        let mut is_complete = true;
         for (id, range) in &mut lost {
             if let Some(earliest) = self.later_start(*id, range.start) {
-                (range.start, is_whole) = (earliest, false);
+                (range.start, is_complete) = (earliest, false);
             }
         }
         let history = self.history(lost.iter().map(|(id, range)| (*id, range.start)));
@@ -68,7 +68,7 @@ impl Engine {
         let (end, mut discarded) = (self.log.appended(), self.begin_discarding());
         while history.read(end, |_, change| discarded.add(&change)) {}
         discarded.finish();
-        is_whole
+        is_complete
             && lost
                 .iter()
                 .all(|(id, range)| history.position(*id) == Some(range.end))

@@ -15,10 +15,10 @@ use crate::linearizable::moved::Moved;
 use crate::records::FOLLOWED;
 use crate::{Engine, LONG_CHUNK_BYTES};
 
-/// Tells whether a copy that is being filled has the keys at a place.
+/// Returns whether a replica that is receiving a snapshot already has the keys at a place.
 pub type IsThere<'a> = &'a dyn Fn((DatabaseId, u64)) -> bool;
 
-/// The end of a change's record in the own log; `None` if the copy is not in step, or has the change already.
+/// The end of a change's record in the own log; `None` if the replica is out of sync, or has the change already.
 pub(crate) type Logged = Result<Option<LogOffset>, MalformedEffect>;
 
 /// A change of a leader, without its effects.
@@ -84,23 +84,24 @@ impl Engine {
         if self.is_partial() {
             return received;
         }
-        let copies = self.store.ids().map(|id| self.replica_of(id));
-        copies
-            .filter(|copy| copy.is_in_sync() && copy.voted_term().leader() == leader)
-            .map(|copy| copy.position().end)
+        let replicas = self.store.ids().map(|id| self.replica_of(id));
+        replicas
+            .filter(|replica| replica.is_in_sync() && replica.voted_term().leader() == leader)
+            .map(|replica| replica.position().end)
             .fold(received, Ord::max)
     }
 
-    /// Takes in a change of the leader, whose record ends there in its log. Returns the end of the record in the own log;
-    /// `None` if the copy is not in step, or has the change already. For a copy that is being filled in a term, `filling` tells
-    /// which keys it has. All replicas have the leader's log up to `everywhere`.
+    /// Applies and logs a change of the leader, whose record ends there in its log. Returns the end of the record in the own log;
+    /// `None` if the replica is out of sync, or has the change already. If the replica is receiving a snapshot,
+    /// `snapshot_transfer` has the term of that, and says which keys have arrived. All replicas have the leader's log up to
+    /// `everywhere`.
     pub fn follow(
         &self,
         from: Incarnation,
         (end, everywhere): (LogOffset, LogOffset),
         (version, partition, database): (Version, PartitionId, DatabaseId),
         effects: &[u8],
-        filling: Option<(Term, IsThere<'_>)>,
+        snapshot_transfer: Option<(Term, IsThere<'_>)>,
     ) -> Result<Option<LogOffset>, MalformedEffect> {
         self.check_effects(partition, database, effects)?;
         let change = Change {
@@ -111,7 +112,12 @@ impl Engine {
             partition,
             database,
         };
-        Ok(self.follow_checked(self.store.lock(partition), change, effects, filling))
+        Ok(self.follow_checked(
+            self.store.lock(partition),
+            change,
+            effects,
+            snapshot_transfer,
+        ))
     }
 
     pub(crate) fn follow_checked(
@@ -119,10 +125,10 @@ impl Engine {
         mut guard: PartitionGuard<'_>,
         change: Change,
         effects: &[u8],
-        filling: Option<(Term, IsThere<'_>)>,
+        snapshot_transfer: Option<(Term, IsThere<'_>)>,
     ) -> Option<LogOffset> {
         let database = change.database;
-        let (version, effects) = match filling {
+        let (version, effects) = match snapshot_transfer {
             None => (
                 self.apply_next(&mut guard, &change, effects)?,
                 Cow::Borrowed(effects),
@@ -130,7 +136,7 @@ impl Engine {
             Some((term, is_there)) => {
                 guard
                     .replica()
-                    .filter(|copy| copy.is_receiving_snapshot_in(term))?;
+                    .filter(|replica| replica.is_receiving_snapshot_in(term))?;
                 let pinned = self.pin_for(&guard, database, effects);
                 let is_long = effects.len() > LONG_CHUNK_BYTES || pinned.is_none();
                 let _held = is_long.then(|| self.hold_for_long(&guard));
@@ -142,11 +148,11 @@ impl Engine {
         let own = self.log_followed(&change, version, &effects);
         self.waited_keys.changed(database, &effects);
         self.free(guard);
-        self.tell_merged(database, &effects);
+        self.notify_remote_changes(database, &effects);
         Some(own)
     }
 
-    /// Applies a change if it is the next one of a copy that is in step. Returns the version that it has here.
+    /// Applies a change if it is the next one of an in-sync replica. Returns the version that it has here.
     pub(crate) fn apply_next(
         &self,
         guard: &mut PartitionGuard<'_>,
@@ -157,7 +163,7 @@ impl Engine {
         Some(self.apply_taken(guard, before, change, effects, &mut Moved::default()))
     }
 
-    /// Applies a change that a copy has taken at a position.
+    /// Applies a change that a replica has accepted at a position.
     pub(crate) fn apply_taken<'r>(
         &self,
         guard: &mut Partition,
@@ -234,7 +240,7 @@ impl Engine {
         self.apply_selected(guard, first, effects, |_| true, None)
     }
 
-    /// The same for only some of the effects. Only a copy that is in step may use its own entries for `moved` values.
+    /// The same for only some of the effects. Only an in-sync replica may use its own entries for `moved` values.
     #[inline]
     pub(crate) fn apply_selected<'r>(
         &self,
@@ -275,14 +281,14 @@ impl Engine {
     }
 }
 
-/// Advances a copy to a change if that is its next one. Returns its position before.
+/// Advances a replica to a change if that is its next one. Returns its position before.
 pub(crate) fn take(guard: &mut Partition, change: &Change) -> Option<Position> {
     let before = guard.replica().map(ReplicaState::position);
-    let is_next = guard.change_replica(|copy| copy.take(change.from, change.end));
+    let is_next = guard.change_replica(|replica| replica.take(change.from, change.end));
     before.filter(|_| is_next)
 }
 
-/// Returns those of a record's effects that concern keys which a copy has already.
+/// Returns those of a record's effects that concern keys which a snapshot transfer has already delivered.
 fn those_of(
     partition: &Partition,
     database: DatabaseId,

@@ -1,6 +1,6 @@
 //! Applies a batch of a leader's changes, on several threads if it is large, and logs it as one record.
 //!
-//! All of its partitions stay locked until it is logged, so nobody can tell this from taking the changes in one by one.
+//! All of its partitions stay locked until it is logged, so nobody can tell this from applying the changes one by one.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -62,8 +62,8 @@ fn index_of(indices: &[Option<u16>], step: &Step<'_>) -> usize {
 }
 
 impl Engine {
-    /// Takes in the first records of a batch, as far as they are short and their copies take them. Returns their number, and
-    /// the end of the last one in the own log; `None` if they are better taken in one by one. Blocks.
+    /// Applies the longest prefix of small records that the local replicas accept. Returns their number, and the end of the last
+    /// one in the own log; `None` if they are better applied one by one. Blocks.
     pub fn follow_in_parallel(&self, records: &[(Change, &[u8])]) -> Option<(usize, LogOffset)> {
         self.follow_batch(records, self.appliers_for(records.len()))
     }
@@ -101,7 +101,7 @@ impl Engine {
         }
         locked.guards.into_iter().for_each(|it| self.free(it));
         for Step { part, .. } in steps {
-            self.tell_merged(part.change.database, part.effects);
+            self.notify_remote_changes(part.change.database, part.effects);
         }
         Some((records.partition_point(|(it, _)| it.end <= last), end))
     }
@@ -207,7 +207,8 @@ impl Engine {
         }));
         for (index, Step { part, version }) in steps {
             let (partition, change) = (&mut *partitions[*index], &part.change);
-            let before = take(partition, change).expect("the copy is locked, and the ends ascend");
+            let before =
+                take(partition, change).expect("the replica is locked, and the ends ascend");
             let own = self.apply_taken(
                 partition,
                 before,
@@ -233,7 +234,7 @@ impl Engine {
     }
 }
 
-/// Returns the steps before the first record that a copy does not take, or with which the locks would be held for long.
+/// Returns the steps before the first record that a replica does not accept, or with which the locks would be held for long.
 fn taken_at_once<'s, 'a>(
     locked: &Locked<'_>,
     steps: &'s [Step<'a>],

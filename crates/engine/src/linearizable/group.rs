@@ -13,7 +13,7 @@ use crate::linearizable::moved::Moved;
 use crate::linearizable::{next_header, start_of};
 use crate::records::payloads::encode_replica;
 use crate::records::sections::{self, Section};
-use crate::records::{COPY, EFFECTS, START};
+use crate::records::{EFFECTS, REPLICA_STATE, START};
 use crate::transaction::precopy::LONG_CHANGE_BYTES;
 use crate::{Engine, StartBody, TakesLong};
 
@@ -24,7 +24,7 @@ const START_CHANGES_BYTES: usize = 1 << 20;
 /// A partition whose election this node has won.
 pub struct Takeover {
     pub partition: PartitionId,
-    /// The position that its own vote told.
+    /// The position that this node reported with its own vote.
     pub after: Position,
     /// Where the replicas end that lack some of its changes, in order.
     pub behind: Vec<LogOffset>,
@@ -90,17 +90,17 @@ impl Engine {
         }
         let end = self.log_sections(guards[0].version(), &payload);
         for guard in &mut guards {
-            guard.change_replica(|copy| copy.lead(Position::new(term, end)));
+            guard.change_replica(|replica| replica.lead(Position::new(term, end)));
             self.note_standing(guard);
         }
         Some(end)
     }
 
     /// Before a partition votes in a term: has all of its group stop following the earlier leader, in one record. Otherwise
-    /// the others would take in their halves of later transactions (G2).
+    /// the others would apply their parts of later transactions (G2).
     pub(crate) fn leave_group(&self, partition: PartitionId, next: Term) {
         let (term, _) = self.store.voted_term(partition);
-        let follows = |copy: &ReplicaState| group::follows(copy, term);
+        let follows = |replica: &ReplicaState| group::follows(replica, term);
         if !term.is_grouped() || next <= term || !follows(&self.replica_of(partition)) {
             return;
         }
@@ -109,10 +109,10 @@ impl Engine {
             .iter_mut()
             .filter(|it| it.replica().is_some_and(follows))
         {
-            sections::encode(next_header(guard, COPY), &mut payload, |out| {
-                guard.change_replica(|copy| {
-                    copy.miss();
-                    encode_replica(copy, out);
+            sections::encode(next_header(guard, REPLICA_STATE), &mut payload, |out| {
+                guard.change_replica(|replica| {
+                    replica.miss();
+                    encode_replica(replica, out);
                 });
             });
         }
@@ -128,7 +128,7 @@ impl Engine {
         group::standing(&self.standings())
     }
 
-    /// Notes how the partitions stand, before they take in the start of a grouped term. Some may stay behind then.
+    /// Notes how the partitions stand, before they accept the start of a grouped term. Some may stay behind then.
     pub fn before_group_start(&self, term: Term) {
         // Other threads may be applying changes of earlier leaders. A vote stops that, and so does the later one if it fails.
         for id in self
@@ -166,7 +166,7 @@ impl Engine {
     /// Before a partition gets in sync in a grouped term: marks all that fell out of sync within it, by a gap or a vote. Their
     /// positions would not tell that they stay behind (G3).
     pub(crate) fn mark_behind(&self, term: Term) {
-        let is_behind = |copy: &ReplicaState| group::is_behind(copy, term);
+        let is_behind = |replica: &ReplicaState| group::is_behind(replica, term);
         let mut complete = None;
         for id in self
             .store
@@ -176,7 +176,7 @@ impl Engine {
             let position = *complete.get_or_insert_with(|| self.group_standing().position);
             let mut guard = self.store.lock(id);
             if guard.replica().is_some_and(is_behind) {
-                guard.change_replica(|copy| copy.fall_behind(position));
+                guard.change_replica(|replica| replica.fall_behind(position));
                 self.log_replica(&mut guard);
             }
         }
@@ -193,13 +193,13 @@ impl Engine {
     pub fn abandon_partial(&self, own: Incarnation) {
         if self.is_partial() {
             for mut guard in self.lock_all() {
-                guard.change_replica(|copy| copy.abandon_snapshot_transfer(own));
+                guard.change_replica(|replica| replica.abandon_snapshot_transfer(own));
                 self.log_replica(&mut guard);
             }
         }
     }
 
-    /// Takes in a leader's record with sections, unless that would hold up the thread.
+    /// Applies a leader's record with sections, unless that would hold up the thread.
     pub fn follow_short_sections(
         &self,
         record: Change,
@@ -297,7 +297,7 @@ impl Engine {
     fn unlock_parts(&self, parts: &[Part<'_>], guards: Vec<PartitionGuard<'_>>) {
         guards.into_iter().for_each(|guard| self.free(guard));
         for part in parts {
-            self.tell_merged(part.change.database, part.effects);
+            self.notify_remote_changes(part.change.database, part.effects);
         }
     }
 

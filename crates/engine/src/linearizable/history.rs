@@ -1,7 +1,7 @@
 //! Reads the changes of partitions after given positions from this node's log, across terms and in one pass.
 //!
 //! Most records don't name their term, so reading starts at an anchor of the partition's index, and tracks the position
-//! from there. A record that can't be told as a change *breaks* the history of its partition.
+//! from there. A record that can't be expressed as a change *breaks* the history of its partition.
 
 use std::collections::BTreeMap;
 
@@ -85,10 +85,10 @@ impl Cursor {
             Payload::Start(start) if start.after.intact() == self.position => {
                 LoggedChange::untimed(Position::new(start.term, record.end), &[])
             }
-            Payload::Copy(copy) => return self.read_state(record, copy, &[], visit),
-            Payload::Joined(copy, past) => return self.read_state(record, copy, past, visit),
-            // A `COPY` record tells if pieces or modes are more than the changes explain.
-            Payload::Filled(_)
+            Payload::Replica(replica) => return self.read_state(record, replica, &[], visit),
+            Payload::Joined(replica, past) => return self.read_state(record, replica, past, visit),
+            // If snapshot chunks or a switch of modes do more than the changes explain, a `REPLICA_STATE` record shows it.
+            Payload::SnapshotChunk(_)
             | Payload::Modes(_)
             | Payload::Coordinated(..)
             | Payload::Received(_) => return Some(()),
@@ -102,14 +102,14 @@ impl Cursor {
     fn read_state(
         &mut self,
         record: &Section<'_>,
-        copy: ReplicaState,
+        replica: ReplicaState,
         past: &[u8],
         visit: &mut impl FnMut(LoggedChange<'_>),
     ) -> Option<()> {
         let term = self.position.term;
-        if copy.state() != State::InSync || copy.position().term <= term {
-            let is_whole = copy.standing().snapshot_transfer.is_none();
-            return (is_whole && copy.position().intact() == self.position).then_some(());
+        if replica.state() != State::InSync || replica.position().term <= term {
+            let is_complete = replica.standing().snapshot_transfer.is_none();
+            return (is_complete && replica.position().intact() == self.position).then_some(());
         }
         for past in decode_changes(past)? {
             let change = LoggedChange {
@@ -120,7 +120,11 @@ impl Cursor {
             };
             self.advance(record, change, visit);
         }
-        self.advance(record, LoggedChange::untimed(copy.position(), &[]), visit);
+        self.advance(
+            record,
+            LoggedChange::untimed(replica.position(), &[]),
+            visit,
+        );
         Some(())
     }
 

@@ -1,7 +1,7 @@
-//! Ordered partitions in the log: terms, and what is known of copies. `coterie-consensus` has the rules.
+//! Applies and logs the terms, votes and changes of linearizable partitions. `coterie-consensus` has the rules.
 //!
-//! The leader's changes are [`EFFECTS`] records, like those of a single node. The other records of an ordered partition
-//! (`records.rs`) have a version of their own, so that recovery knows which of them a checkpoint has.
+//! The leader's changes are [`EFFECTS`](crate::EFFECTS) records, like those of a single node. The other records of a linearizable
+//! partition (`records/mod.rs`) have a version of their own, so that recovery knows which of them a checkpoint has.
 
 pub(crate) mod appliers;
 pub(crate) mod backlog;
@@ -35,41 +35,41 @@ use coterie_store::{PartitionGuard, Store};
 use crate::Engine;
 use crate::records::modes::Modes;
 use crate::records::payloads::{StartBody, encode_replica};
-use crate::records::{COPY, JOINED, START};
+use crate::records::{JOINED, REPLICA_STATE, START};
 
-/// Position, before the first term, of copies of which replicas have merged everything so far.
+/// Position, before the first term, of a replica whose data has all been eventually consistent so far.
 const MERGED: LogOffset = LogOffset::new(0, 1);
 
 impl Engine {
-    /// Makes every partition an ordered one, with the data that is there. If the node comes back to its cluster, an earlier
-    /// version has written what is no ordered one yet: replicas merge that until the leader changes it over. Or a repair has
-    /// given up all that was known of the copy.
+    /// Makes every partition a linearizable replica, with the data that it has. If the node returns to its cluster (`is_back`),
+    /// there are two reasons why a partition may not be one yet. An earlier version has written it, and its data stays eventually
+    /// consistent until the leader switches it. Or a repair has discarded the replica's state.
     pub fn begin_linearizable(&self, is_back: bool) {
         let repair = self
             .log
             .loss()
             .filter(|loss| is_back && loss.includes_synced());
-        self.order_the_rest(is_back && repair.is_none(), repair);
+        self.make_rest_linearizable(is_back && repair.is_none(), repair);
     }
 
-    /// Before [`Engine::begin_linearizable`], on a member that no version before leaders has run: a partition that is not ordered has
-    /// lost the record of that in a crash, and perhaps changes behind it (R11).
+    /// Before [`Engine::begin_linearizable`], on a member that no version before leaders has run: a partition that is not a
+    /// linearizable replica has lost the record of that in a crash, and perhaps changes behind it (R11).
     pub fn resume_linearizable(&self) {
         coterie_base::test_hooks::inject_bug!(TakesCrashForOldVersion, return);
-        self.order_the_rest(false, self.log.loss().or(Some(Loss::Reboot)));
+        self.make_rest_linearizable(false, self.log.loss().or(Some(Loss::Reboot)));
     }
 
-    fn order_the_rest(&self, was_merged: bool, loss: Option<Loss>) {
+    fn make_rest_linearizable(&self, was_eventual: bool, loss: Option<Loss>) {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_linearizable_replica() {
                 continue;
             }
             self.flush_expiries(&mut guard);
-            if was_merged {
+            if was_eventual {
                 guard.merge_all_if_untold();
             }
-            // Not the same history as that of a copy that has always been empty.
+            // Not the same history as that of a replica that has always been empty.
             let end = if guard.has_keys() {
                 self.log.appended()
             } else if !guard.merged().is_empty() {
@@ -78,10 +78,10 @@ impl Engine {
                 LogOffset::ZERO
             };
             let position = Position::new(Term::ZERO, end);
-            let copy = ReplicaState::restored(Term::ZERO, position, State::OutOfSync, false);
-            guard.change_replica(|own| *own = copy);
+            let replica = ReplicaState::restored(Term::ZERO, position, State::OutOfSync, false);
+            guard.change_replica(|own| *own = replica);
             if let Some(loss) = loss {
-                guard.change_replica(|copy| own_up(copy, loss));
+                guard.change_replica(|replica| record_loss(replica, loss));
             }
             if !guard.merged().is_empty() {
                 let modes = Modes {
@@ -104,7 +104,7 @@ impl Engine {
                 intents.extend(guard.intents_mut().map(std::mem::take));
                 guard.go_alone();
                 was_member = true;
-                self.log_linearizable(&mut guard, COPY, &[]);
+                self.log_linearizable(&mut guard, REPLICA_STATE, &[]);
             }
         }
         if was_member {
@@ -113,24 +113,24 @@ impl Engine {
         self.conclude_alone(&intents);
     }
 
-    /// Makes a copy electable if it was being filled when its cluster was recovered.
+    /// Makes a replica electable if it was receiving a snapshot when its cluster was recovered.
     pub fn abandon_snapshot_transfer(&self, partition: PartitionId, own: Incarnation) {
         let mut guard = self.store.lock(partition);
         if guard
             .replica()
-            .is_some_and(|copy| copy.standing().snapshot_transfer.is_some())
+            .is_some_and(|replica| replica.standing().snapshot_transfer.is_some())
         {
-            guard.change_replica(|copy| copy.abandon_snapshot_transfer(own));
+            guard.change_replica(|replica| replica.abandon_snapshot_transfer(own));
             self.log_replica(&mut guard);
         }
     }
 
-    /// Drops a copy that a recovered cluster does not use, and its vote: the terms there may be lower.
+    /// Drops a replica that a recovered cluster does not use, and its vote: the terms there may be lower.
     pub fn reset_replica(&self, partition: PartitionId) {
         self.forget(partition, Epoch(u64::MAX));
         let mut guard = self.store.lock(partition);
         if guard.is_linearizable_replica() {
-            guard.change_replica(|copy| *copy = ReplicaState::default());
+            guard.change_replica(|replica| *replica = ReplicaState::default());
             self.log_replica(&mut guard);
         }
     }
@@ -145,11 +145,12 @@ impl Engine {
         LogOffset::from_u64(self.everywhere.load(Ordering::Relaxed))
     }
 
-    /// Returns what is known of the copy of a partition. Its position may lack the change of a long command that is ending.
+    /// Returns the state of this node's replica of a partition. Its position may lack the change of a long command that is
+    /// ending.
     pub fn replica_of(&self, partition: PartitionId) -> ReplicaState {
         loop {
-            if let Some(copy) = self.try_replica_of(partition) {
-                return copy;
+            if let Some(replica) = self.try_replica_of(partition) {
+                return replica;
             }
         }
     }
@@ -170,10 +171,10 @@ impl Engine {
 
     pub(crate) fn log_replica(&self, guard: &mut PartitionGuard<'_>) -> LogOffset {
         let mut payload = Vec::new();
-        if let Some(copy) = guard.replica() {
-            encode_replica(copy, &mut payload);
+        if let Some(replica) = guard.replica() {
+            encode_replica(replica, &mut payload);
         }
-        let end = self.log_linearizable(guard, COPY, &payload);
+        let end = self.log_linearizable(guard, REPLICA_STATE, &payload);
         guard.index_logged_state();
         guard.index_position(end);
         end
@@ -185,17 +186,17 @@ impl Engine {
         kind: u8,
         payload: &[u8],
     ) -> LogOffset {
-        if matches!(kind, COPY | JOINED) {
+        if matches!(kind, REPLICA_STATE | JOINED) {
             self.note_standing(guard);
         }
         self.log.append(next_header(guard, kind), payload)
     }
 
-    /// Promises to take in nothing of earlier terms. Returns what to tell of the copy, and the end of the log that must be on
-    /// the disk before.
+    /// Votes in a term, after which the replica accepts nothing of earlier terms. Returns the standing to send with the vote, and
+    /// the offset up to which the log must be durable before that.
     ///
     /// # Errors
-    /// A later term was promised already.
+    /// The replica has voted in a later term.
     pub fn vote_for(
         &self,
         partition: PartitionId,
@@ -203,8 +204,8 @@ impl Engine {
     ) -> Result<(Standing, LogOffset), Outdated> {
         self.leave_group(partition, term);
         let mut guard = self.store.lock(partition);
-        self.tell_time(&mut guard);
-        let standing = guard.change_replica(|copy| copy.vote_for(term))?;
+        self.log_pending_time(&mut guard);
+        let standing = guard.change_replica(|replica| replica.vote_for(term))?;
         coterie_base::test_hooks::inject_bug!(UnsyncedVote, {
             self.log_replica(&mut guard);
             return Ok((standing, LogOffset::ZERO));
@@ -212,10 +213,10 @@ impl Engine {
         Ok((standing, self.log_replica(&mut guard)))
     }
 
-    /// Begins to lead a partition in a term that a majority has promised, from the position that the own promise told. Returns
-    /// the end of the record with which it starts; `None` if another term was promised since, the copy has gone, or the node has
-    /// a new incarnation. Others lack the changes `behind` these offsets: they are told again from the first on from which they are
-    /// kept.
+    /// Begins to lead a partition in a term in which a majority has voted, from the position that this node reported with its own
+    /// vote. Returns the end of the record with which it starts; `None` if the replica has voted in another term since or is
+    /// gone, or the node has a new incarnation. `behind` has the offsets at which lagging replicas end. The record resends the
+    /// changes after the first of these for which they are still kept.
     pub fn lead(
         &self,
         partition: PartitionId,
@@ -228,7 +229,7 @@ impl Engine {
         let mut payload = Vec::new();
         start.encode(&mut payload);
         let end = self.log_linearizable(&mut guard, START, &payload);
-        guard.change_replica(|copy| copy.lead(Position::new(term, end)));
+        guard.change_replica(|replica| replica.lead(Position::new(term, end)));
         self.note_standing(&guard);
         Some(end)
     }
@@ -238,10 +239,10 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         let led = guard
             .replica()
-            .filter(|copy| copy.leads())
+            .filter(|replica| replica.leads())
             .map(ReplicaState::voted_term);
         if led.is_some() {
-            self.tell_time(&mut guard);
+            self.log_pending_time(&mut guard);
             guard.change_replica(ReplicaState::step_down);
         }
         led
@@ -253,7 +254,7 @@ impl Engine {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
             if guard.is_linearizable_replica() {
-                guard.change_replica(|copy| own_up(copy, loss));
+                guard.change_replica(|replica| record_loss(replica, loss));
                 self.log_replica(&mut guard);
             }
         }
@@ -262,8 +263,8 @@ impl Engine {
     /// Records that the leader of a term, which goes on, has sent everything again that this node may have lost (R11).
     pub fn caught_up(&self, partition: PartitionId, term: Term) {
         let mut guard = self.store.lock(partition);
-        let may_have_lost_log = |copy: &ReplicaState| {
-            copy.may_have_lost_log() && copy.is_in_sync() && copy.voted_term() == term
+        let may_have_lost_log = |replica: &ReplicaState| {
+            replica.may_have_lost_log() && replica.is_in_sync() && replica.voted_term() == term
         };
         if guard.replica().is_some_and(may_have_lost_log) {
             guard.change_replica(ReplicaState::caught_up);
@@ -275,8 +276,8 @@ impl Engine {
     pub fn miss_changes_of(&self, incarnation: Incarnation) {
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
-            let follows = |copy: &ReplicaState| {
-                copy.is_in_sync() && copy.voted_term().leader() == incarnation
+            let follows = |replica: &ReplicaState| {
+                replica.is_in_sync() && replica.voted_term().leader() == incarnation
             };
             if guard.replica().is_some_and(follows) {
                 guard.change_replica(ReplicaState::miss);
@@ -293,13 +294,13 @@ impl Engine {
         }
     }
 
-    /// Notes that the copy of a partition was emptied. Its promise stays.
+    /// Notes that a replica was emptied. Its vote stays.
     pub(crate) fn emptied(&self, guard: &mut PartitionGuard<'_>) {
         let Some(voted_term) = guard.replica().map(ReplicaState::voted_term) else {
             return;
         };
         let empty = ReplicaState::restored(voted_term, Position::ZERO, State::OutOfSync, false);
-        guard.change_replica(|copy| *copy = empty);
+        guard.change_replica(|replica| *replica = empty);
         guard.intents_mut().map(std::mem::take);
         self.log_replica(guard);
         self.store.departed().note_discarded(guard.id());
@@ -323,9 +324,9 @@ impl Engine {
         end: LogOffset,
         effects: Option<&[u8]>,
     ) {
-        let before = guard.change_replica(|copy| {
-            let before = copy.position();
-            copy.wrote(end);
+        let before = guard.change_replica(|replica| {
+            let before = replica.position();
+            replica.wrote(end);
             before
         });
         if let Some(effects) = effects {
@@ -342,11 +343,11 @@ impl Engine {
     }
 }
 
-fn own_up(copy: &mut ReplicaState, loss: Loss) {
+fn record_loss(replica: &mut ReplicaState, loss: Loss) {
     match loss {
-        Loss::Reboot => copy.note_possible_log_loss(),
-        Loss::Copy => copy.set_rolled_back(),
-        Loss::Repair => copy.set_damaged(),
+        Loss::Reboot => replica.note_possible_log_loss(),
+        Loss::Copy => replica.set_rolled_back(),
+        Loss::Repair => replica.set_damaged(),
     }
 }
 
@@ -372,9 +373,10 @@ pub(crate) fn start_of(
     if store.incarnation().is_some_and(|own| own != term.leader()) {
         return None;
     }
-    let copy = guard.replica()?;
-    let is_whole = !matches!(copy.state(), State::SnapshotTransfer(_)) && copy.position() == after;
-    if copy.voted_term() != term || copy.leads() || !is_whole {
+    let replica = guard.replica()?;
+    let is_complete =
+        !matches!(replica.state(), State::SnapshotTransfer(_)) && replica.position() == after;
+    if replica.voted_term() != term || replica.leads() || !is_complete {
         return None;
     }
     let changes = |from: &LogOffset| {

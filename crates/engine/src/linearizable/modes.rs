@@ -1,8 +1,8 @@
-//! Databases that change over between one order and merging, in the log.
+//! Switches databases between the linearizable and the eventually consistent mode, and logs the switch.
 //!
-//! The leader of a partition decides when. Its record is one of the partition's changes, so copies that are in step change
-//! over at the same point, and have the same keys afterwards. A database that begins to have one order is closed first:
-//! each replica takes no more writes, and the leader merges what all of them have.
+//! The leader of a partition decides when. Its record is one of the partition's changes, so in-sync replicas switch at the same
+//! point, and have the same keys afterwards. A database that becomes linearizable is closed first: each replica takes no more
+//! writes, and the leader merges what all of them have.
 
 use coterie_base::databases::Databases;
 use coterie_consensus::{Position, ReplicaState, Term};
@@ -25,7 +25,7 @@ impl Engine {
         (guard.mode_of(database), guard.closed().contains(database))
     }
 
-    /// Returns the databases that replicas merge in a partition, and those of them that take no writes at the moment.
+    /// Returns the eventually consistent databases of a partition, and those of them that take no writes at the moment.
     pub fn modes_in(&self, partition: PartitionId) -> (Databases, Databases) {
         if !self.store.has_eventual_databases() {
             return Default::default();
@@ -34,25 +34,25 @@ impl Engine {
         (guard.merged().clone(), guard.closed())
     }
 
-    /// Returns whether replicas merge any database in a partition.
+    /// Returns whether any database of a partition is eventually consistent.
     pub fn has_eventual_databases(&self, partition: PartitionId) -> bool {
         self.store.has_eventual_databases() && !self.store.lock(partition).merged().is_empty()
     }
 
-    /// Returns whether a full disk keeps databases from beginning to merge.
+    /// Returns whether a full disk keeps databases from becoming eventually consistent.
     pub fn lacks_room_to_merge(&self) -> bool {
         self.log.has_room_failure() && !self.has_room_for_expiries()
     }
 
-    /// Records which databases merge.
+    /// Logs which databases are eventually consistent.
     pub(crate) fn log_modes(&self, guard: &mut PartitionGuard<'_>, modes: &Modes) -> LogOffset {
         let mut payload = Vec::new();
         modes.encode(&mut payload);
         self.log_linearizable(guard, MODES, &payload)
     }
 
-    /// Takes no more writes of these databases for the leader of a term, until they have one order or this is called again.
-    /// Returns whether that one still leads, as far as this node has promised.
+    /// Takes no more writes of these databases for the leader of a term, until they are linearizable or this is called again.
+    /// Returns whether that is still the term in which this replica has last voted.
     pub fn close_databases(
         &self,
         partition: PartitionId,
@@ -76,8 +76,8 @@ impl Engine {
         true
     }
 
-    /// Has exactly these databases merge from now on, as the leader in a term. Those that begin to merge take no writes before
-    /// this is called again, when a majority has the change. Returns the end of its record; `None` if another node leads,
+    /// As the leader in a term, makes exactly these databases eventually consistent. Those that were linearizable take no writes
+    /// before this is called again, when a majority has the change. Returns the end of its record; `None` if another node leads,
     /// a distributed transaction has to end first, the log has no room, or a collection on disk is unreadable.
     pub fn change_over(
         &self,
@@ -87,7 +87,7 @@ impl Engine {
     ) -> Option<LogOffset> {
         let _loaded = self.load_collections(partition, &merged)?;
         let mut guard = self.store.lock(partition);
-        let leads = |copy: &ReplicaState| copy.leads() && copy.voted_term() == term;
+        let leads = |replica: &ReplicaState| replica.leads() && replica.voted_term() == term;
         if !guard.replica().is_some_and(leads) {
             return None;
         }
@@ -102,7 +102,8 @@ impl Engine {
         {
             return None;
         }
-        // Only databases that begin to merge need that time. Others must open again even on a full disk, to take deletions.
+        // Only databases that become eventually consistent need that time. Others must open again even on a full disk, to take
+        // deletions.
         if !self.expire_until_now(&mut guard) && !closed.is_empty() {
             return None;
         }
@@ -130,14 +131,14 @@ impl Engine {
         let mut payload = Vec::new();
         modes.encode(&mut payload);
         let end = self.log_linearizable(&mut guard, CHANGED_OVER, &payload);
-        guard.change_replica(|copy| copy.wrote(end));
+        guard.change_replica(|replica| replica.wrote(end));
         replay_modes(&mut guard, modes);
         self.free(guard);
         Some(end)
     }
 
-    /// Takes in that the leader has changed databases over, in a record that ends there in its log. Returns the end of the
-    /// record in the own log; `None` if the copy is not in step, or has the change already.
+    /// Applies the leader's switch of modes, whose record ends there in its log. Returns the end of the
+    /// record in the own log; `None` if the replica is out of sync, or has the change already.
     pub fn follow_modes(
         &self,
         from: Incarnation,
@@ -148,31 +149,31 @@ impl Engine {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
         let loaded = self.load_collections(partition, &modes.merged);
         let mut guard = self.store.lock(partition);
-        let is_next = |copy: &ReplicaState| copy.would_take(from, end);
+        let is_next = |replica: &ReplicaState| replica.would_take(from, end);
         if !guard.replica().is_some_and(is_next) {
             return Ok(None);
         }
         guard.show(ConsistencyMode::Eventual);
-        let mut told = modes.digests.iter();
-        let is_same = told.all(|(id, digest)| guard.digest_of(*id, modes.time()) == *digest);
+        let mut digests = modes.digests.iter();
+        let is_same = digests.all(|(id, digest)| guard.digest_of(*id, modes.time()) == *digest);
         guard.show(ConsistencyMode::Linearizable);
         if !is_same || loaded.is_none() {
-            // It stays as it is until the leader has filled it.
+            // It stays as it is until the leader has resynchronized it.
             tracing::debug!(%partition, "eventually consistent databases differ from the leader's");
-            guard.change_replica(|copy| match copy.voted_term() {
-                term if term.is_grouped() => copy.fall_behind(Position::new(term, end)),
-                _ => copy.miss(),
+            guard.change_replica(|replica| match replica.voted_term() {
+                term if term.is_grouped() => replica.fall_behind(Position::new(term, end)),
+                _ => replica.miss(),
             });
             self.log_replica(&mut guard);
             return Ok(None);
         }
-        guard.change_replica(|copy| copy.take(from, end));
+        guard.change_replica(|replica| replica.take(from, end));
         guard.adopt(version);
         self.expire_before_switch(&mut guard, modes.time());
         Ok(Some(self.take_modes(guard, modes)))
     }
 
-    /// Takes over from the leader which databases merge, without their keys: those come with the copy that is filled, or from
+    /// Adopts the leader's consistency modes, without the databases' keys: those come with the snapshot transfer, or from
     /// other replicas.
     pub fn copy_modes(&self, partition: PartitionId, body: &[u8]) -> Result<LogOffset, Problem> {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
@@ -191,7 +192,7 @@ impl Engine {
         own
     }
 
-    /// Returns which databases merge, for a copy that is filled.
+    /// Returns the consistency modes, for a replica that receives a snapshot.
     pub fn modes_of(&self, partition: PartitionId) -> Modes {
         let guard = loop {
             if let Some(guard) = self.store.lock_briefly(partition) {

@@ -1,4 +1,4 @@
-//! A leader and a copy whose databases change over between one order and merging, while nodes make checkpoints and restart.
+//! A leader and a follower whose databases switch their consistency mode, while nodes make checkpoints and restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::{Engine, ExpiryCycle, Scope, StartBody};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// The command is executed by this node if replicas merge, and by the leader otherwise.
+    /// The command is executed by this node if the database is eventually consistent, and by the leader otherwise.
     Command(usize, Command),
     /// The records of this node reach the other.
     Deliver(usize),
@@ -120,7 +120,7 @@ impl Node {
         records
     }
 
-    fn take_in(&self, from: Incarnation, record: &Owned) {
+    fn accept(&self, from: Incarnation, record: &Owned) {
         let (engine, partition) = (&self.engine, record.partition);
         wait_for_room(engine, record.payload.len() + 4096);
         match record.kind {
@@ -226,7 +226,7 @@ impl World {
     fn deliver(&mut self, from: usize) {
         let incarnation = self.nodes[from].incarnation;
         for record in self.nodes[from].records() {
-            self.nodes[1 - from].take_in(incarnation, &record);
+            self.nodes[1 - from].accept(incarnation, &record);
         }
     }
 
@@ -254,7 +254,7 @@ impl World {
             }
         }
         assert_eq!(self.nodes[0].seen(self.now_ms), before);
-        // Where replicas merge, the other one writes only when it knows.
+        // The follower writes to an eventually consistent database only once it knows of the switch.
         self.deliver(0);
     }
 
@@ -326,13 +326,13 @@ proptest! {
         steps.iter().for_each(|step| world.take(step));
         world.deliver(0);
         world.deliver(1);
-        let [leader, copy] = &world.nodes;
-        prop_assert_eq!(leader.seen(world.now_ms), copy.seen(world.now_ms));
-        for id in copy.engine.store().ids() {
-            let mode = copy.engine.mode_of(id, DatabaseId::DEFAULT);
+        let [leader, follower] = &world.nodes;
+        prop_assert_eq!(leader.seen(world.now_ms), follower.seen(world.now_ms));
+        for id in follower.engine.store().ids() {
+            let mode = follower.engine.mode_of(id, DatabaseId::DEFAULT);
             let expected = if world.has_eventual_databases { ConsistencyMode::Eventual } else { ConsistencyMode::Linearizable };
             prop_assert_eq!(mode, (expected, false));
-            prop_assert!(copy.engine.replica_of(id).is_in_sync());
+            prop_assert!(follower.engine.replica_of(id).is_in_sync());
         }
     }
 }
@@ -361,7 +361,7 @@ fn a_key_that_has_expired_does_not_change_over() {
 
 /// Without the record of its time, the other node and a replay would carry over the keys that the leader has removed.
 #[test]
-fn no_database_begins_to_merge_while_the_log_is_full() {
+fn no_database_becomes_eventually_consistent_while_the_log_is_full() {
     let world = World::new();
     let leader = &world.nodes[0].engine;
     assert!(!leader.lacks_room_to_merge());
@@ -380,8 +380,8 @@ fn no_database_begins_to_merge_while_the_log_is_full() {
     assert!(!leader.has_eventual_databases(id) && leader.lacks_room_to_merge());
 }
 
-/// Replicas that merge remove expired fields by their own clocks. Afterwards the leader may log a later deadline for a field,
-/// without its value.
+/// Eventually consistent replicas remove expired fields by their own clocks. Afterwards the leader may log a later deadline for a
+/// field, without its value.
 #[test]
 fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
     const LIFE_MS: u64 = 10;
@@ -391,7 +391,7 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
         world.change_over();
         let (key, field, value) = (&key_of(0)[..], b"field", b"value");
         world.run(0, &Command::HashSet(0, vec![0]));
-        let lasting = world.nodes[0].seen(START_MS);
+        let without_field = world.nodes[0].seen(START_MS);
         let at = START_MS + LIFE_MS;
         world.apply(
             key,
@@ -406,7 +406,7 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
         world.deliver(0);
 
         ExpiryCycle::default().step(&world.nodes[ahead].engine, usize::MAX, at + 1);
-        assert_eq!(world.nodes[ahead].seen(START_MS), lasting);
+        assert_eq!(world.nodes[ahead].seen(START_MS), without_field);
         world.clock_ms.store(START_MS + switch_ms, Relaxed);
         let leader = &world.nodes[0].engine;
         let id = leader.store().partition_of(key);
@@ -414,7 +414,7 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
         assert!(changed.is_some());
         world.deliver(0);
 
-        let expected = if remains { with_field } else { lasting };
+        let expected = if remains { with_field } else { without_field };
         for (number, node) in world.nodes[..2].iter_mut().enumerate() {
             assert!(node.engine.replica_of(id).is_in_sync());
             assert_eq!(node.seen(START_MS), expected, "node {number}");
@@ -424,31 +424,31 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
     }
 }
 
-/// A copy that differs keeps what it has, and does not count, until it is filled.
+/// A replica that differs keeps what it has, and does not count for a quorum, until it is resynchronized.
 #[test]
-fn a_copy_that_differs_is_not_in_step() {
+fn a_replica_that_differs_is_out_of_sync() {
     let mut world = World::new();
     world.change_over();
     world.run(1, &Command::Set(1, 5, None));
-    // The leader was not told of that.
+    // The leader has not received that write.
     let leader = &world.nodes[0].engine;
     for id in leader.store().ids() {
         let changed = leader.change_over(id, world.term, Databases::default());
         assert!(changed.is_some());
     }
     world.deliver(0);
-    let copy = &world.nodes[1];
-    let concerned = copy.engine.store().partition_of(&key_of(1));
-    for id in copy.engine.store().ids() {
-        assert_eq!(copy.engine.replica_of(id).is_in_sync(), id != concerned);
+    let follower = &world.nodes[1];
+    let concerned = follower.engine.store().partition_of(&key_of(1));
+    for id in follower.engine.store().ids() {
+        assert_eq!(follower.engine.replica_of(id).is_in_sync(), id != concerned);
     }
-    assert_eq!(copy.seen(world.now_ms).len(), 1);
+    assert_eq!(follower.seen(world.now_ms).len(), 1);
 }
 
-/// A copy that led, and is filled by the next leader, forgets requests whose changes were not chosen: who asks again must not
-/// be told that they were executed.
+/// A former leader that receives a snapshot from the next one forgets the requests whose changes were not committed: a retry must
+/// not find them executed.
 #[test]
-fn a_copy_that_is_filled_forgets_what_was_not_chosen() {
+fn a_snapshot_transfer_drops_uncommitted_requests() {
     let world = World::new();
     let leader = &world.nodes[0].engine;
     let (key, mut payload) = (key_of(1), Vec::new());
@@ -482,21 +482,22 @@ fn a_copy_that_is_filled_forgets_what_was_not_chosen() {
 
 /// While a partition does not belong to a node, changes pass by. When it moves there again, what the node has is not the latest.
 #[test]
-fn a_copy_is_not_in_step_after_it_has_moved_here_again() {
+fn a_replica_is_out_of_sync_after_it_has_moved_here_again() {
     let mut world = World::new();
     world.run(0, &Command::Set(1, 5, None));
     world.deliver(0);
-    let copy = world.nodes[1].engine.clone();
-    let partition = copy.store().partition_of(&key_of(1));
-    assert!(copy.replica_of(partition).is_in_sync());
-    copy.join(partition, Epoch(9));
+    let follower = world.nodes[1].engine.clone();
+    let partition = follower.store().partition_of(&key_of(1));
+    assert!(follower.replica_of(partition).is_in_sync());
+    follower.join(partition, Epoch(9));
     world.run(0, &Command::Set(1, 6, None));
     world.deliver(0);
-    assert!(!copy.replica_of(partition).is_in_sync());
-    copy.begin_snapshot_transfer(partition, world.term)
+    assert!(!follower.replica_of(partition).is_in_sync());
+    follower
+        .begin_snapshot_transfer(partition, world.term)
         .expect("its own term");
-    // In step, it would count while it is filled, and is not.
-    let other = copy.store().ids().find(|id| *id != partition);
+    // An in-sync replica refuses a snapshot, since it would count for a quorum while it is incomplete.
+    let other = follower.store().ids().find(|id| *id != partition);
     let other = other.expect("several partitions");
-    assert!(copy.begin_snapshot_transfer(other, world.term).is_err());
+    assert!(follower.begin_snapshot_transfer(other, world.term).is_err());
 }

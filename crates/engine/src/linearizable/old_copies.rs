@@ -66,13 +66,13 @@ impl OldCopies {
                             may_have_lost_log: false,
                         }),
                 );
-            let whole = group::standing(&kinds);
-            self.is_partial = whole.snapshot_transfer.is_some_and(Term::is_grouped);
+            let combined = group::standing(&kinds);
+            self.is_partial = combined.snapshot_transfer.is_some_and(Term::is_grouped);
         }
         before
     }
 
-    /// Takes in a record with the standing of a partition, which begins at an offset.
+    /// Notes a record with the standing of a partition, which begins at an offset.
     pub fn note(&mut self, id: PartitionId, now: Standing, end: LogOffset) {
         let was_partial = self.is_partial;
         let before = self.set(id, now);
@@ -85,11 +85,11 @@ impl OldCopies {
             }
             (true, true) => {}
         }
-        let whole = Standing {
+        let complete = Standing {
             snapshot_transfer: None,
             ..now
         };
-        if !is_worth_keeping(whole) {
+        if !is_worth_keeping(complete) {
             // It was emptied or repaired.
             self.give_up(id);
         } else if let Some(old) = self.kept.get_mut(&id) {

@@ -1,5 +1,6 @@
-//! Changes before a term, which come with its start. A replica that lacks them takes them in, in one record with what is known of
-//! its copy from then on: after a crash, it has both or neither.
+//! Joins another node's term, and applies the earlier changes that come with its start record.
+//!
+//! A replica that lacks them logs them in one record with its new state: after a crash, it has both or neither.
 
 use coterie_consensus::{Joined, Outdated, Position, Start};
 use coterie_disk::wal::LogOffset;
@@ -11,10 +12,10 @@ use crate::Engine;
 use crate::records::JOINED;
 use crate::records::payloads::{StartBody, encode_changes, encode_replica};
 
-/// Why a copy did not join a term.
+/// Why a replica did not join a term.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotJoined {
-    /// A later term was promised.
+    /// The replica has voted in a later term.
     #[error("already voted in a later term: {}", .0.voted_term)]
     Outdated(Outdated),
     /// The changes before it can't be read.
@@ -23,10 +24,10 @@ pub enum NotJoined {
 }
 
 impl Engine {
-    /// Takes in the start of another node's term, which ends there in its log.
+    /// Accepts the start of another node's term, which ends there in its log.
     ///
     /// # Errors
-    /// A later term was promised, or the changes before this one can't be read.
+    /// The replica has voted in a later term, or the changes before this one can't be read.
     pub fn join_term(
         &self,
         partition: PartitionId,
@@ -41,7 +42,7 @@ impl Engine {
         }
         self.leave_group(partition, start.term);
         let mut guard = self.store.lock(partition);
-        self.tell_time(&mut guard);
+        self.log_pending_time(&mut guard);
         let own = guard.replica().map(|it| it.position()).unwrap_or_default();
         let pinned: Option<Vec<_>> = start
             .changes_after(own)
@@ -49,8 +50,8 @@ impl Engine {
             .collect();
         // This thread must not wait for the disk. The replica then stays behind, for a partial resynchronization.
         let history = pinned.as_ref().map_or_else(Vec::new, |_| start.history());
-        let joined = guard.change_replica(|copy| {
-            copy.follow(Start {
+        let joined = guard.change_replica(|replica| {
+            replica.follow(Start {
                 position: Position::new(start.term, end),
                 history: &history,
             })
@@ -79,8 +80,8 @@ impl Engine {
             }
         }
         let mut payload = Vec::new();
-        if let Some(copy) = guard.replica() {
-            encode_replica(copy, &mut payload);
+        if let Some(replica) = guard.replica() {
+            encode_replica(replica, &mut payload);
         }
         encode_changes(&taken, &mut payload);
         self.log_linearizable(&mut guard, JOINED, &payload);
@@ -89,7 +90,7 @@ impl Engine {
         }
         self.free(guard);
         for change in lacking {
-            self.tell_merged(change.database, &change.effects);
+            self.notify_remote_changes(change.database, &change.effects);
         }
         Ok(joined)
     }
@@ -108,7 +109,7 @@ impl StartBody {
         self.history().contains(&own)
     }
 
-    /// Returns the positions from which a copy can go on.
+    /// Returns the positions from which a replica can join the term in sync.
     fn history(&self) -> Vec<Position> {
         let first = match self.past.is_empty() {
             true => self.after,

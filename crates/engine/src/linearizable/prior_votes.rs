@@ -27,7 +27,7 @@ impl Engine {
         }
     }
 
-    /// Returns what a partition with this standing tells with a vote.
+    /// Returns what a partition with this standing reports with a vote.
     pub fn vote_of(&self, partition: PartitionId, standing: Standing) -> Standing {
         if self.prior_votes.lock().is_empty() {
             return standing;
@@ -66,10 +66,11 @@ impl Engine {
         }
     }
 
-    /// Takes in a record of them.
+    /// Restores them from their record.
     pub(crate) fn replay_prior_votes(&self, payload: &[u8]) {
-        let is_whole = |it: &PriorVotes| it.votes.len() == usize::from(self.store.layout().count());
-        *self.prior_votes.lock() = decode(payload).filter(is_whole).unwrap_or_default();
+        let is_complete =
+            |it: &PriorVotes| it.votes.len() == usize::from(self.store.layout().count());
+        *self.prior_votes.lock() = decode(payload).filter(is_complete).unwrap_or_default();
     }
 
     fn log_prior_votes(&self, prior: &PriorVotes) {
@@ -78,9 +79,9 @@ impl Engine {
             let state = vote
                 .snapshot_transfer
                 .map_or(State::OutOfSync, State::SnapshotTransfer);
-            let copy =
+            let replica =
                 ReplicaState::restored(prior.term, vote.position, state, vote.may_have_lost_log);
-            encode_replica(&copy, &mut payload);
+            encode_replica(&replica, &mut payload);
         }
         self.log.append(node_header(PRIOR_VOTES), &payload);
     }

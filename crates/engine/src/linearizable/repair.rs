@@ -17,9 +17,9 @@ use crate::records::payloads::LoggedChange;
 
 /// Returns the position of a replica if that determines the keys of a database.
 fn shared_position(guard: &PartitionGuard<'_>, database: DatabaseId) -> Option<Position> {
-    let copy = guard.replica().filter(|it| it.standing().is_complete())?;
-    let is_linearizable_replica = guard.mode_of(database) == ConsistencyMode::Linearizable;
-    (is_linearizable_replica && copy.position().term > Term::ZERO).then(|| copy.position())
+    let replica = guard.replica().filter(|it| it.standing().is_complete())?;
+    let is_linearizable = guard.mode_of(database) == ConsistencyMode::Linearizable;
+    (is_linearizable && replica.position().term > Term::ZERO).then(|| replica.position())
 }
 
 /// A key that is being rebuilt. Its methods block, and return `None` if the attempt has failed.
@@ -39,7 +39,7 @@ impl Engine {
     ) -> Option<(Position, Deferred)> {
         let mut guard = self.store.lock(self.store.partition_of(key));
         // The position has to account for all that has expired.
-        self.tell_time(&mut guard);
+        self.log_pending_time(&mut guard);
         if guard.is_led() && guard.is_time_untold() {
             return None;
         }

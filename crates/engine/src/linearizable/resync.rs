@@ -34,12 +34,12 @@ pub struct Divergence {
 
 /// Returns from where the leader of a term can resynchronize a replica. The vote keeps that from changing.
 fn resumable(partition: &Partition, term: Term) -> Option<Progress> {
-    let copy = partition
+    let replica = partition
         .replica()
-        .filter(|copy| copy.voted_term() == term)?;
-    let is_shared = copy.position().term > Term::ZERO && copy.standing().is_complete();
-    match copy.state() {
-        State::OutOfSync if is_shared => Some(Progress::at(copy.position(), partition.time())),
+        .filter(|replica| replica.voted_term() == term)?;
+    let is_shared = replica.position().term > Term::ZERO && replica.standing().is_complete();
+    match replica.state() {
+        State::OutOfSync if is_shared => Some(Progress::at(replica.position(), partition.time())),
         State::SnapshotTransfer(_) => partition.progress().map(|progress| Progress {
             time_ms: progress.time_ms.max(partition.time()),
             ..progress.clone()
@@ -176,7 +176,7 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         if !guard
             .replica()
-            .is_some_and(|copy| copy.is_receiving_snapshot_in(term))
+            .is_some_and(|replica| replica.is_receiving_snapshot_in(term))
         {
             return Ok(false);
         }
@@ -214,8 +214,8 @@ impl Engine {
         Ok(true)
     }
 
-    /// Takes some of the keys, and returns a piece that replaces them and covers no range. `None` if this node no longer leads
-    /// in the term. Blocks.
+    /// Takes some of the keys, and returns a snapshot chunk that replaces them and covers no range. `None` if this node no longer
+    /// leads in the term. Blocks.
     pub fn chunk_of_keys(
         &self,
         partition: PartitionId,
@@ -223,9 +223,9 @@ impl Engine {
         keys: &mut DivergedKeys,
     ) -> Option<(SnapshotChunk, Deferred)> {
         let guard = self.store.lock(partition);
-        let copy = guard
+        let replica = guard
             .replica()
-            .filter(|copy| copy.leads() && copy.voted_term() == term)?;
+            .filter(|replica| replica.leads() && replica.voted_term() == term)?;
         let database = keys.first_database().unwrap_or(DatabaseId::DEFAULT);
         let mut block = Vec::new();
         begin_plain(database, &mut block);
@@ -247,7 +247,7 @@ impl Engine {
             to: Some(0),
             block,
             at: self.log.appended(),
-            position: copy.position(),
+            position: replica.position(),
             version: guard.version(),
             operations: keys.is_empty().then(|| self.last_effects(&guard)),
         };

@@ -24,14 +24,15 @@ const PART_BYTES: usize = 1 << 20;
 /// A range of places in a database, and the block that replaces its keys.
 pub type Replacement = ((u64, u64), Vec<u8>);
 
-/// Returns whether the block of a piece has a key that is damaged at the leader.
+/// Returns whether the block of a snapshot chunk has a key that is damaged at the leader.
 pub fn has_damage(block: &[u8]) -> bool {
     entries_of(block).iter().any(|it| it.access == DAMAGED)
 }
 
 impl Engine {
-    /// Returns pieces that do the work of one with damaged keys, but leave this replica's copies of the same values. Saves
-    /// its other values of these keys. `latest` is the version of the replica's last change before it was filled. Blocks.
+    /// Splits a snapshot chunk with damaged keys into chunks that leave this replica's intact copies of the same values in place.
+    /// Saves its other values of these keys. `latest` is the version of the replica's last change before the snapshot transfer.
+    /// Blocks.
     pub fn salvage(
         &self,
         (id, latest): (PartitionId, Version),
@@ -61,10 +62,10 @@ impl Engine {
         self.save(id, others);
         kept.sort_unstable();
         let mut around = |place: u64| (std::mem::replace(&mut from, place + 1), place);
-        let mut pieces = Vec::from_iter(kept.into_iter().map(|it| (around(it), empty.clone())));
-        pieces.push(((from, to), empty));
-        pieces.push(((to, to), rest));
-        pieces
+        let mut chunks = Vec::from_iter(kept.into_iter().map(|it| (around(it), empty.clone())));
+        chunks.push(((from, to), empty));
+        chunks.push(((to, to), rest));
+        chunks
     }
 
     /// Saves values durably. A failure is only logged, since the majority may need the replica.

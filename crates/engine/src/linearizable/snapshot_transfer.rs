@@ -1,4 +1,4 @@
-//! Fills a copy of an ordered partition from its leader's, piece by piece (R7).
+//! Snapshot transfer: replaces a replica of a linearizable partition with its leader's data, chunk by chunk (R7).
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use coterie_store::{AccessClock, Partition, PartitionGuard};
 use crate::checkpoint::{begin_plain, encode_entry, entries_of, restore_plain};
 use crate::linearizable::deferred::{Deferred, OnDamage};
 use crate::records::payloads::numbers;
-use crate::records::{FILLED, Problem};
+use crate::records::{Problem, SNAPSHOT_CHUNK};
 use crate::transaction::long_commands::Needs;
 use crate::{Engine, TakesLong};
 
-/// Size of the part of a copy that is sent at a time, in bytes.
+/// Target size of a snapshot chunk, in bytes.
 pub(crate) const SLICE_BYTES: usize = 64 * 1024;
-/// Size of a value or a piece from which it takes long to encode or restore, in bytes.
+/// Size of a value or a chunk from which it takes long to encode or restore, in bytes.
 pub const LONG_CHUNK_BYTES: usize = 1 << 20;
 
-/// Part of a copy, as its leader sends it.
+/// A range of a partition's keys, as its leader sends it.
 pub struct SnapshotChunk {
     /// Database of the keys.
     pub database: DatabaseId,
@@ -31,18 +31,18 @@ pub struct SnapshotChunk {
     pub to: Option<u64>,
     /// The keys, as in a checkpoint.
     pub block: Vec<u8>,
-    /// End of the log when it was read: everything up to there comes before the piece.
+    /// End of the log when it was read: everything up to there comes before the chunk.
     pub at: LogOffset,
     /// The last change of the partition by then.
     pub position: Position,
     /// Its version.
     pub version: Version,
-    /// With the last part: effects that tell the time, and which requests were executed lately.
+    /// With the last chunk: effects that state the partition's time, and which requests were executed lately.
     pub operations: Option<Vec<u8>>,
 }
 
 impl Engine {
-    /// Returns the next part of a partition that this node leads in a term, to fill another copy. `None` if it leads it no
+    /// Returns the next snapshot chunk of a partition that this node leads in a term. `None` if it leads it no
     /// more, or a value on disk is unreadable. While a large value is encoded, requests go on beside it.
     pub fn next_chunk(
         &self,
@@ -105,16 +105,16 @@ impl Engine {
         }
     }
 
-    /// Returns the next piece without its deferred values.
+    /// Returns the next chunk without its deferred values.
     fn begin_chunk(
         &self,
         guard: &PartitionGuard<'_>,
         term: Term,
         (database, from): (DatabaseId, u64),
     ) -> Option<(SnapshotChunk, Deferred)> {
-        let copy = guard
+        let replica = guard
             .replica()
-            .filter(|copy| copy.leads() && copy.voted_term() == term)?;
+            .filter(|replica| replica.leads() && replica.voted_term() == term)?;
         let mut block = Vec::new();
         begin_plain(database, &mut block);
         let mut deferred = Deferred::new(self, database, Derived::Included);
@@ -132,7 +132,7 @@ impl Engine {
             to,
             block,
             at: self.log.appended(),
-            position: copy.position(),
+            position: replica.position(),
         };
         Some((chunk, deferred))
     }
@@ -146,10 +146,10 @@ impl Engine {
         effects
     }
 
-    /// Begins to fill a copy for the leader of a term.
+    /// Begins to receive a snapshot from the leader of a term.
     ///
     /// # Errors
-    /// Another term was promised.
+    /// The replica has voted in a later term, or is in sync in this one.
     pub fn begin_snapshot_transfer(
         &self,
         partition: PartitionId,
@@ -180,13 +180,13 @@ impl Engine {
             self.mark_behind(term);
         }
         let mut guard = self.store.lock(partition);
-        guard.change_replica(|copy| copy.fill(term))?;
+        guard.change_replica(|replica| replica.fill(term))?;
         self.log_replica(&mut guard);
         Ok(())
     }
 
-    /// Puts part of the copy of a term's leader in the place of what is here. Returns `None` if that one does not fill the
-    /// copy any more.
+    /// Replaces a range of keys with a snapshot chunk from the leader of a term. Returns `None` if the replica no longer receives
+    /// that leader's snapshot.
     pub fn take_chunk(
         &self,
         partition: PartitionId,
@@ -201,12 +201,12 @@ impl Engine {
         let mut guard = self.store.lock(partition);
         if !guard
             .replica()
-            .is_some_and(|copy| copy.is_receiving_snapshot_in(term))
+            .is_some_and(|replica| replica.is_receiving_snapshot_in(term))
         {
             return Ok(None);
         }
         let has_part = has_part(block);
-        // A piece without a range may continue a list that has been spilled meanwhile.
+        // A chunk without a range may continue a list that has been spilled meanwhile.
         let is_long = block.len() > LONG_CHUNK_BYTES
             || has_part
             || from == to && (guard.may_have_stubs() || continues_module(block));
@@ -217,7 +217,7 @@ impl Engine {
             return Ok(Some(self.log.appended()))
         );
         replace_part(&mut guard, &payload, &access)?;
-        let own = self.log_linearizable(&mut guard, FILLED, &payload);
+        let own = self.log_linearizable(&mut guard, SNAPSHOT_CHUNK, &payload);
         drop(held);
         // The next parts wait until the value that they replace is freed, since there may be no room for both.
         let replaced = has_part.then(|| guard.take_garbage());
@@ -226,7 +226,7 @@ impl Engine {
         Ok(Some(own))
     }
 
-    /// Ends the filling of a copy, which has everything up to this position. Returns whether it is in step now.
+    /// Ends a snapshot transfer, after which the replica has everything up to this position. Returns whether it is in sync now.
     pub fn end_snapshot_transfer(&self, partition: PartitionId, position: Position) -> bool {
         if position.term.is_grouped()
             && self
@@ -236,7 +236,7 @@ impl Engine {
             self.mark_behind(position.term);
         }
         let mut guard = self.store.lock(partition);
-        let is_filled = guard.change_replica(|copy| copy.filled(position));
+        let is_in_sync = guard.change_replica(|replica| replica.filled(position));
         self.log_replica(&mut guard);
         if guard.cold_totals().damaged > 0 {
             self.tiering().ask_for_repair();
@@ -247,9 +247,9 @@ impl Engine {
         let mut cleared = Vec::new();
         Effect::Clear.encode(&mut cleared);
         for database in databases {
-            self.tell_merged(database, &cleared);
+            self.notify_remote_changes(database, &cleared);
         }
-        is_filled
+        is_in_sync
     }
 }
 
@@ -268,7 +268,7 @@ pub fn continues_module(block: &[u8]) -> bool {
         .any(|it| matches!(it.first_effect(), Some(Effect::ModuleEdit { .. })))
 }
 
-/// Applies the payload of a [`FILLED`] record.
+/// Applies the payload of a [`SNAPSHOT_CHUNK`] record.
 pub(crate) fn replace_part(
     partition: &mut Partition,
     payload: &[u8],

@@ -47,10 +47,10 @@ impl ExpiryCycle {
                 };
                 let mut is_over = true;
                 // Until its resynchronization ends, a replica may lack later deadlines and a seal.
-                let is_filling = partition
+                let is_receiving_snapshot = partition
                     .replica()
                     .is_some_and(|it| it.standing().snapshot_transfer.is_some());
-                if partition.due_at() < now_ms && !partition.is_sealed() && !is_filling {
+                if partition.due_at() < now_ms && !partition.is_sealed() && !is_receiving_snapshot {
                     let now_ms = match is_logged && !partition.is_led() {
                         true => self.earlier_time(&partition),
                         false => engine.pass_time(&mut partition, now_ms),
@@ -67,7 +67,7 @@ impl ExpiryCycle {
                     spent += partition.collect_due(SLICE, now_ms).max(1);
                     engine.tell_departed_in(&mut partition);
                     if partition.has_unlogged() {
-                        // Consumers that resume here from an earlier horizon must find the record after it.
+                        // Consumers that resume here from an earlier GC watermark must find the record after it.
                         partition.clock().observe(Version::new(now_ms, 0));
                         engine.flush_expiries(&mut partition);
                     }

@@ -94,7 +94,7 @@ impl Engine {
         }
     }
 
-    /// Returns the time of the next transaction in a partition whose changes have one order, given the [held](Self::held) time
+    /// Returns the time of the next transaction in a linearizable subpartition, given the [held](Self::held) time
     /// of its moment.
     #[inline(always)]
     pub(crate) fn time_in(&self, guard: &mut PartitionGuard<'_>, now_ms: u64) -> u64 {
@@ -150,9 +150,9 @@ impl Engine {
         }
     }
 
-    /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. The copy is
-    /// not the same as those that keep them.
-    pub(crate) fn tell_time(&self, guard: &mut PartitionGuard<'_>) {
+    /// Before this node leads no more: records that keys have expired since the last change, if a read has removed any. This
+    /// replica differs from those that still have the keys.
+    pub(crate) fn log_pending_time(&self, guard: &mut PartitionGuard<'_>) {
         if guard.is_linearizable_replica()
             && guard.is_led()
             && (guard.is_time_untold() || guard.has_unlogged())
@@ -187,9 +187,9 @@ impl Engine {
         can_log
     }
 
-    /// Brings a partition that this node leads to the clock's time, and removes the keys that have expired in its ordered half.
-    /// Its next version is then later than the deadline of any key that this node has removed. Returns `false` if the log has
-    /// no room for that time, so that other replicas and replays may keep such keys.
+    /// Brings a partition that this node leads to the clock's time, and removes the keys that have expired in its linearizable
+    /// subpartition. Its next version is then later than the deadline of any key that this node has removed. Returns `false` if
+    /// the log has no room for that time, so that other replicas and replays may keep such keys.
     pub(crate) fn expire_until_now(&self, guard: &mut PartitionGuard<'_>) -> bool {
         let now_ms = self.time.clock.get().map_or(guard.time(), Clock::now_ms);
         let is_logged = guard.is_sealed() || self.try_to_log_time(guard, self.held(now_ms));

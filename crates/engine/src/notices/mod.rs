@@ -1,4 +1,4 @@
-//! Tells the node of changes: keyspace events, and keys that blocked clients wait for.
+//! Reports changes to the node: keyspace events, and keys that blocked clients wait for.
 
 pub(crate) mod report;
 pub(crate) mod waited_keys;

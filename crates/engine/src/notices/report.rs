@@ -60,12 +60,12 @@ impl Basis {
         let role = match first.replica() {
             _ if first.mode() == ConsistencyMode::Eventual => Role::Eventual,
             None => Role::Alone,
-            Some(copy) if copy.leads() => {
+            Some(replica) if replica.leads() => {
                 let led = guards
                     .iter()
                     .filter_map(|it| it.replica())
                     .filter(|it| it.leads());
-                Role::Leader(copy.voted_term(), led.map(|it| it.position().end).max()?)
+                Role::Leader(replica.voted_term(), led.map(|it| it.position().end).max()?)
             }
             Some(_) => Role::Follower,
         };

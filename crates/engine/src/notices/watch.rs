@@ -211,7 +211,7 @@ impl Engine {
     }
 
     /// Delivers notices of changes that another node made. The partitions must be unlocked.
-    pub(crate) fn tell_merged(&self, database: DatabaseId, effects: &[u8]) {
+    pub(crate) fn notify_remote_changes(&self, database: DatabaseId, effects: &[u8]) {
         if self.watch.wanted().wants_changes() {
             let mut last_key = None;
             let notices = Effects::new(database, effects).filter_map(|effect| {

@@ -54,13 +54,13 @@ pub fn contents<'a>(record: &Record<'a>) -> Option<Contents<'a>> {
         Payload::Start(StartBody { term, after, .. }) => {
             it.summary = format!("start term={term} after={}", text_of(after));
         }
-        Payload::Copy(copy) | Payload::Joined(copy, _) => {
-            let state = match copy.state() {
+        Payload::Replica(replica) | Payload::Joined(replica, _) => {
+            let state = match replica.state() {
                 State::OutOfSync => "out-of-sync",
                 State::InSync => "in-sync",
                 State::SnapshotTransfer(_) => "resynchronizing",
             };
-            let (vote, position) = (copy.voted_term(), text_of(copy.position()));
+            let (vote, position) = (replica.voted_term(), text_of(replica.position()));
             it.summary = format!("replica {state} vote={vote} position={position}");
         }
         _ => (it.incarnation, it.effects) = effects_of(record.kind, record.payload)?,

@@ -29,7 +29,7 @@ pub const COORDINATED: u8 = 3;
 /// Kind of a record that another node coordinated: its incarnation as a varint, the end of the record in its log `u64`, then
 /// stamped effects.
 pub const RECEIVED: u8 = 4;
-/// Kind of a record that empties a partition, or what replicas merge of it. It is empty if the partition has moved
+/// Kind of a record that empties a partition, or its eventually consistent databases. It is empty if the partition has moved
 /// away, and has the epoch `u64` since when it is moving here otherwise.
 pub const FORGET: u8 = 5;
 /// Kind of a record with a change of another leader, laid out like [`RECEIVED`]. A zero byte and the leader's version
@@ -37,17 +37,19 @@ pub const FORGET: u8 = 5;
 pub const FOLLOWED: u8 = 6;
 /// Kind of the record with which this node begins to lead a partition: a [`StartBody`].
 pub const START: u8 = 7;
-/// Kind of a record with the state of a replica: promised term, term and end of its position `u64` each, state `u8` (0
-/// apart, 1 in step, 2 filling), the term that fills it `u64`, whether it is short `u8`. It is empty if the node is
-/// alone again.
-pub const COPY: u8 = 8;
+/// Kind of a record with the state of a replica: the term of its vote, and the term and end of its position, `u64` each; its
+/// state `u8` (0 out of sync, 1 in sync, 2 receiving a snapshot); the term of that snapshot `u64`; and whether it may have lost
+/// part of its log `u8`. It is empty if the node is alone again.
+pub const REPLICA_STATE: u8 = 8;
 /// Kind of a record that replaces part of a replica: positions from and to `u64`, then a block like those of a checkpoint.
-pub const FILLED: u8 = 9;
-/// Kind of a record that tells which databases replicas merge: [`Modes`].
+pub const SNAPSHOT_CHUNK: u8 = 9;
+/// Kind of a record that lists the eventually consistent databases: [`Modes`].
 pub const MODES: u8 = 10;
-/// Kind of a record with which the leader of a partition changes databases over. The payload is that of [`MODES`].
+/// Kind of a record with which the leader of a partition switches the consistency mode of databases. The payload is that of
+/// [`MODES`].
 pub const CHANGED_OVER: u8 = 11;
-/// Kind of a record like [`COPY`], followed by the changes before the term that the replica lacked (`past.rs`).
+/// Kind of a record like [`REPLICA_STATE`], followed by the changes before the term that the replica lacked
+/// (`linearizable/past.rs`).
 pub const JOINED: u8 = 12;
 /// Kind of a record that consists of others (`sections.rs`).
 pub const SECTIONS: u8 = 13;
@@ -56,7 +58,7 @@ pub const SECTIONS: u8 = 13;
 pub const REPLAYED: u8 = 18;
 /// Kind of a record that abandons the changes after a position, and deletes their keys. It is laid out like [`REPLAYED`].
 pub const REWOUND: u8 = 19;
-/// Kind of a record with the votes of a group's replica from before a term (`prior_votes.rs`).
+/// Kind of a record with the votes of a group's replica from before a term (`linearizable/prior_votes.rs`).
 pub const PRIOR_VOTES: u8 = 20;
 /// Kind of a record with several transactions of another leader, as sections of kind [`FOLLOWED`] (`sections.rs`).
 pub const BATCH: u8 = 21;
@@ -81,11 +83,11 @@ pub(crate) enum Payload<'a> {
     MovedAway,
     MovingHere(Epoch),
     Start(StartBody),
-    Copy(ReplicaState),
+    Replica(ReplicaState),
     Alone,
     /// With the encoded changes.
     Joined(ReplicaState, &'a [u8]),
-    Filled(&'a [u8]),
+    SnapshotChunk(&'a [u8]),
     Modes(Modes),
     ChangedOver(Modes),
     Replayed(LoggedChange<'a>),
@@ -115,10 +117,12 @@ impl<'a> Payload<'a> {
             FORGET if bytes.is_empty() => Some(Self::MovedAway),
             FORGET => numbers(bytes).map(|[since]| Self::MovingHere(Epoch(since))),
             START => StartBody::decode(bytes).map(Self::Start),
-            COPY if bytes.is_empty() => Some(Self::Alone),
-            COPY => decode_replica(bytes).map(Self::Copy),
-            JOINED => decode_replica(bytes).map(|copy| Self::Joined(copy, &bytes[REPLICA_BYTES..])),
-            FILLED => Some(Self::Filled(bytes)),
+            REPLICA_STATE if bytes.is_empty() => Some(Self::Alone),
+            REPLICA_STATE => decode_replica(bytes).map(Self::Replica),
+            JOINED => {
+                decode_replica(bytes).map(|replica| Self::Joined(replica, &bytes[REPLICA_BYTES..]))
+            }
+            SNAPSHOT_CHUNK => Some(Self::SnapshotChunk(bytes)),
             MODES => Modes::decode(bytes).map(Self::Modes),
             CHANGED_OVER => Modes::decode(bytes).map(Self::ChangedOver),
             REPLAYED => decode_replayed(database, bytes).map(Self::Replayed),

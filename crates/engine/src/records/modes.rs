@@ -11,9 +11,9 @@ const IS_GOOD: u8 = 1;
 
 const HAS_TIME: u8 = 2;
 
-/// Payload of a `MODES` record: flags `u8`, the leader's version `u64`, the time `u64` if that has its flag, the databases that
-/// merge and those of them that are closed as sets, then for each database that has one order from here on: its number `u16`, and a digest of what the
-/// leader has of it `u64`. Numbers are little-endian.
+/// Payload of a `MODES` record: flags `u8`, the leader's version `u64`, the time `u64` if that has its flag, the eventually
+/// consistent databases and those of them that are closed as sets, then for each database that becomes linearizable: its number
+/// `u16`, and a digest of what the leader has of it `u64`. Numbers are little-endian.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Modes {
     /// Whether the keys of databases that change over are those of the leader.
@@ -22,11 +22,11 @@ pub struct Modes {
     pub at: Version,
     /// The time by which their keys expire, in Unix milliseconds; `None` if it is that of the version.
     pub time_ms: Option<u64>,
-    /// Databases that replicas merge.
+    /// The eventually consistent databases.
     pub merged: Databases,
     /// Those of them that take no more writes.
     pub closed: Databases,
-    /// What the leader has of databases that no longer merge.
+    /// What the leader has of databases that become linearizable.
     pub digests: Vec<(DatabaseId, u64)>,
 }
 
@@ -71,7 +71,7 @@ impl Modes {
         })
     }
 
-    /// Returns whether a record begins the full resynchronization of a partition that has merging databases.
+    /// Returns whether a record begins the full resynchronization of a partition that has eventually consistent databases.
     pub fn are_copied_by(record: &Record<'_>) -> bool {
         record.kind == MODES
             && Modes::decode(record.payload).is_some_and(|it| !it.is_good && !it.merged.is_empty())

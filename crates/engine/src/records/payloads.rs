@@ -1,4 +1,4 @@
-//! Encodes and decodes the payloads that start a term or describe a copy.
+//! Encodes and decodes the payloads that start a term or hold a replica's state.
 
 use coterie_consensus::{Position, ReplicaState, State, Term};
 use coterie_disk::wal::LogOffset;
@@ -56,24 +56,24 @@ pub(crate) fn numbers<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     Some(bytes.as_chunks().0.first_chunk()?.map(u64::from_le_bytes))
 }
 
-/// Appends what is known of a copy.
-pub(crate) fn encode_replica(copy: &ReplicaState, out: &mut Vec<u8>) {
-    let position = copy.position();
+/// Appends the state of a replica.
+pub(crate) fn encode_replica(replica: &ReplicaState, out: &mut Vec<u8>) {
+    let position = replica.position();
     for number in [
-        copy.voted_term().to_bits(),
+        replica.voted_term().to_bits(),
         position.term.to_bits(),
         position.end.to_u64(),
     ] {
         out.extend_from_slice(&number.to_le_bytes());
     }
-    let (state, by) = match copy.state() {
+    let (state, by) = match replica.state() {
         State::OutOfSync => (0, Term::ZERO),
         State::InSync => (1, Term::ZERO),
         State::SnapshotTransfer(by) => (2, by),
     };
     out.push(state);
     out.extend_from_slice(&by.to_bits().to_le_bytes());
-    out.push(u8::from(copy.may_have_lost_log()));
+    out.push(u8::from(replica.may_have_lost_log()));
 }
 
 /// Reads what [`encode_replica`] has written.
@@ -97,7 +97,7 @@ pub(crate) fn decode_replica(bytes: &[u8]) -> Option<ReplicaState> {
     ))
 }
 
-/// Size of what is known of a copy, in bytes.
+/// Size of a replica's encoded state, in bytes.
 pub(crate) const REPLICA_BYTES: usize = 34;
 
 /// Appends changes: for each where it ends `u64`, its version `u64`, database `u16`, size `u32`, and its effects. Numbers are

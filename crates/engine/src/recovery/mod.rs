@@ -179,7 +179,7 @@ pub(crate) fn open(
         has_sibling_databases: Default::default(),
         cluster_format: ClusterVersion::OLDEST_WRITTEN.format().into(),
         tracks_written_keys: Default::default(),
-        fillings: Default::default(),
+        outbound_snapshots: Default::default(),
         unlogged_locks: crate::transaction::unlogged_locks::UnloggedLocks::new(options.partitions),
         time: Default::default(),
         reclaimer: Reclaimer::start()?,
@@ -232,7 +232,8 @@ pub(crate) fn open(
     if let Some(loss) = engine.log.loss() {
         engine.forget_prior_votes();
         engine.note_possible_log_loss(loss);
-        // A repair may have left no trace of copies. Its note stays until the node knows whether it is one of several.
+        // A repair may have left no record of any replica's state. Its note stays until the node knows whether it is a member of
+        // a cluster.
         if loss == Loss::Reboot {
             engine.log.settle_loss();
         }

@@ -26,8 +26,8 @@ impl Load<'_> {
         let count = self.engine.store.layout().count();
         let sections = sections::of(record).map_while(Result::ok);
         for section in sections.filter(|it| it.partition.0 < count) {
-            let copy = match section.decoded() {
-                Ok(Payload::Copy(copy) | Payload::Joined(copy, _)) => copy,
+            let replica = match section.decoded() {
+                Ok(Payload::Replica(replica) | Payload::Joined(replica, _)) => replica,
                 Ok(Payload::Start(start)) => {
                     let position = Position::new(start.term, section.end);
                     ReplicaState::restored(start.term, position, State::InSync, false)
@@ -37,7 +37,7 @@ impl Load<'_> {
             };
             let mut copies = self.engine.old_copies.lock();
             match section.version > self.start(section.partition) {
-                true => copies.note(section.partition, copy.standing(), record.offset),
+                true => copies.note(section.partition, replica.standing(), record.offset),
                 // The checkpoint has it, so it has no earlier state.
                 false => copies.give_up(section.partition),
             }
@@ -56,7 +56,7 @@ impl Loading<'_> {
     pub(crate) fn pass_over(&mut self, record: &Section<'_>) -> Result<(), Problem> {
         self.partition.show(ConsistencyMode::Linearizable);
         self.partition.clock().observe(record.version);
-        if let Payload::Copy(later) | Payload::Joined(later, _) = record.decoded()? {
+        if let Payload::Replica(later) | Payload::Joined(later, _) = record.decoded()? {
             self.partition.change_replica(|own| {
                 let may_have_lost_log = own.may_have_lost_log() || later.may_have_lost_log();
                 *own = ReplicaState::restored(

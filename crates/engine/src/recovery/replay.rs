@@ -174,14 +174,16 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    /// Notes how far the history of an ordered partition goes.
+    /// Notes how far the history of a linearizable partition goes.
     fn note_change(&mut self, record: &Section<'_>, end: LogOffset) {
         if record.partition != MANY
             && let Some(loading) = self.loading(record.partition)
             && record.version > loading.start
             && loading.is_linearizable_replica()
         {
-            loading.partition.change_replica(|copy| copy.replayed(end));
+            loading
+                .partition
+                .change_replica(|replica| replica.replayed(end));
             loading.partition.clock().observe(record.version);
         }
     }
@@ -232,13 +234,14 @@ impl<'a> Loading<'a> {
         }
     }
 
-    /// Returns whether the partition was one of a cluster with leaders by then. Shows the half with their changes.
+    /// Returns whether the partition was one of a cluster with leaders by then. Shows its linearizable subpartition.
     pub fn is_linearizable_replica(&mut self) -> bool {
         self.partition.show(ConsistencyMode::Linearizable);
         self.partition.is_linearizable_replica()
     }
 
-    /// Replays that the partition was emptied, or what replicas merge of it because it was moving here since an epoch.
+    /// Replays that the partition was emptied, or only its eventually consistent databases because it was moving here since an
+    /// epoch.
     fn forget(&mut self, record: &Section<'_>, since: Option<Epoch>) {
         let is_in_checkpoint = self.is_linearizable_replica() && record.version <= self.start;
         if since.is_none() && !is_in_checkpoint {
@@ -289,7 +292,7 @@ impl<'a> Loading<'a> {
         Ok(())
     }
 
-    /// Replays a record of an ordered partition that the checkpoint lacks.
+    /// Replays a record of a linearizable partition that the checkpoint lacks.
     fn replay_linearizable(
         &mut self,
         record: &Section<'_>,
@@ -301,14 +304,14 @@ impl<'a> Loading<'a> {
                 replay_modes(&mut self.partition, modes);
                 if record.kind == CHANGED_OVER {
                     self.partition
-                        .change_replica(|copy| copy.replayed(record.end));
+                        .change_replica(|replica| replica.replayed(record.end));
                 }
                 drop(self.partition.take_garbage());
             }
             Payload::Start(start) => {
                 let position = Position::new(start.term, record.end);
-                let copy = ReplicaState::restored(start.term, position, State::InSync, false);
-                self.partition.change_replica(|own| *own = copy);
+                let replica = ReplicaState::restored(start.term, position, State::InSync, false);
+                self.partition.change_replica(|own| *own = replica);
             }
             Payload::Replayed(change) => {
                 self.replay_history(record, &change, access)?;
@@ -322,7 +325,7 @@ impl<'a> Loading<'a> {
                 self.partition.go_alone();
                 drop(self.partition.take_garbage());
             }
-            Payload::Joined(copy, changes) => {
+            Payload::Joined(replica, changes) => {
                 for change in decode_changes(changes).ok_or(Problem::Block)? {
                     // A change states its time if the leader's version has another one.
                     let versions = Versions {
@@ -336,13 +339,13 @@ impl<'a> Loading<'a> {
                         access,
                     )?;
                 }
-                self.partition.change_replica(|own| *own = copy);
+                self.partition.change_replica(|own| *own = replica);
             }
-            Payload::Copy(copy) => {
-                self.partition.change_replica(|own| *own = copy);
+            Payload::Replica(replica) => {
+                self.partition.change_replica(|own| *own = replica);
                 self.partition.index_logged_state();
             }
-            Payload::Filled(part) => {
+            Payload::SnapshotChunk(part) => {
                 replace_part(&mut self.partition, part, access)?;
                 drop(self.partition.take_garbage());
             }

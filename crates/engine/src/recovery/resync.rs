@@ -9,7 +9,7 @@ use super::{Loader, Loading};
 use crate::linearizable::history::index_interval_bytes;
 use crate::records::payloads::LoggedChange;
 use crate::records::sections::Section;
-use crate::records::{COPY, Problem};
+use crate::records::{Problem, REPLICA_STATE};
 
 impl Loader<'_> {
     /// Adds anchors before a record is replayed, if the log has grown enough since the `last` ones.
@@ -25,7 +25,7 @@ impl Loader<'_> {
 
     /// Adds an anchor after a record with which a history may begin.
     pub(crate) fn index_after(&mut self, record: &Record<'_>) {
-        if record.kind == COPY
+        if record.kind == REPLICA_STATE
             && let Some(loading) = self.loading(record.partition)
         {
             loading.index_position(record.end());

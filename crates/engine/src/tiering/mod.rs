@@ -1,7 +1,7 @@
-//! The disk tier: joins the stubs of `store/` to the value files of `tier/`.
+//! The disk tier: joins the stubs of `coterie-store` to the value files of `coterie-disk`.
 //!
-//! All work is done in blocking steps. A server runs them on two threads (`running/tiering.rs`), whereas recovery and the
-//! simulation call them directly.
+//! All work is done in blocking steps. A server runs them on two threads (`crates/executor/src/node/tiering.rs`), whereas
+//! recovery and the simulation call them directly.
 
 mod budget;
 mod collect;

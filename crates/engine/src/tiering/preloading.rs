@@ -253,7 +253,8 @@ impl Engine {
         missing.load_blocking(self)
     }
 
-    /// Locks the merging half of a partition once the values that `add` names are in memory, or have proved unreadable.
+    /// Locks the eventually consistent subpartition of a partition once the values that `add` names are in memory, or have proved
+    /// unreadable.
     pub async fn lock_loaded(
         &self,
         id: PartitionId,

@@ -160,7 +160,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns a key that keeps some databases from merging, since its value could not travel in one piece. Blocks.
+    /// Returns a key that keeps some databases from becoming eventually consistent, since its value could not travel in one
+    /// piece. Blocks.
     pub fn unmergeable_key(&self, databases: &Databases) -> Option<Vec<u8>> {
         let lock: Lock<'_, '_> = &|id| Some(self.store.lock(id));
         let select = |entry: &Entry, mode| {

@@ -76,11 +76,11 @@ impl Tiering {
 
     /// Sets whether a checkpoint is wanted. Returns whether it is, and was not before.
     pub(super) fn set_wants_checkpoint(&self, is_wanted: bool) -> bool {
-        let is_news = !self.wants_checkpoint.swap(is_wanted, Relaxed) && is_wanted;
-        if is_news {
+        let is_newly_wanted = !self.wants_checkpoint.swap(is_wanted, Relaxed) && is_wanted;
+        if is_newly_wanted {
             self.checkpoint_wanted.notify_one();
         }
-        is_news
+        is_newly_wanted
     }
 
     /// Returns whether a checkpoint should be made for the space that it frees, or to save repairs.

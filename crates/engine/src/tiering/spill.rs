@@ -322,7 +322,7 @@ impl Tiering {
 }
 
 impl Engine {
-    /// Spills one batch if memory is short, and tells waiting writers. No lock may be held.
+    /// Spills one batch if memory is short, and wakes waiting writers. No lock may be held.
     pub fn spill_some(&self) -> Spilled {
         let (tiering, room) = (&self.tiering, self.room_for_values());
         if tiering.has_loaded_too_much(&self.store) {

@@ -48,7 +48,7 @@ impl Sweep {
         self.next_with_mode(data, found, |entry, _| select(entry))
     }
 
-    /// The same, but `select` also learns which half has the key.
+    /// The same, but `select` also learns the key's consistency mode.
     pub(crate) fn next_with_mode<T>(
         &mut self,
         (store, lock): (&Store, Lock<'_, '_>),

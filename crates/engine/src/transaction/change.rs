@@ -63,7 +63,7 @@ impl Transaction<'_> {
         database: DatabaseId,
         mut effects: impl Iterator<Item = Effect<'e>>,
     ) {
-        // Without a rollback, or where replicas merge, a change is made in one piece.
+        // Without a rollback, or in an eventually consistent database, a change is made in one piece.
         let is_whole = self.undo.is_none() || self.is_eventually_consistent();
         let at_once = if is_whole { usize::MAX } else { AT_ONCE };
         let mut part: Vec<_> = effects.by_ref().take(at_once).collect();
@@ -95,7 +95,7 @@ impl Transaction<'_> {
         let ([effect], [_], true) = (effects, &self.guards[..], is_plain) else {
             return self.apply_any(database, effects);
         };
-        // The usual change: one effect, with nothing to save, to merge or to tell.
+        // The usual change: one effect, with nothing to save, to merge or to report.
         debug_assert!(effect.key().is_some_and(|key| self.covers(key)));
         let version = self.record(database, effect);
         let (guard, access) = (&mut *self.guards[0], &self.moment.access);
@@ -159,7 +159,7 @@ impl Transaction<'_> {
         !self.wanted.is_nothing() && self.note_effects(database, key)
     }
 
-    /// Applies effects to a key of a partition that is not replicated. All are recorded before the first is applied.
+    /// Applies effects to a key of a linearizable database. All are recorded before the first is applied.
     pub(super) fn change_all(
         &mut self,
         index: usize,
@@ -224,7 +224,7 @@ impl Transaction<'_> {
         });
     }
 
-    /// Records the request that made the changes, an [`Effect::Operation`]. Only in ordered partitions, after the request's
+    /// Records the request that made the changes, an [`Effect::Operation`]. Only in a linearizable replica, after the request's
     /// last change.
     pub fn note_operation(&mut self, database: DatabaseId, operation: &Effect<'_>) {
         debug_assert!(!self.is_eventually_consistent());

@@ -35,8 +35,8 @@ impl Run<'_> {
 
 /// Returns the grouped term in which this node leads a partition.
 pub(super) fn group_of(guard: &PartitionGuard<'_>) -> Option<Term> {
-    let copy = guard.replica().filter(|copy| copy.leads())?;
-    Some(copy.voted_term()).filter(|term| term.is_grouped())
+    let replica = guard.replica().filter(|replica| replica.leads())?;
+    Some(replica.voted_term()).filter(|term| term.is_grouped())
 }
 
 impl Transaction<'_> {

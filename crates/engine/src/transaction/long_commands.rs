@@ -19,7 +19,7 @@ use crate::transaction::loads::Load;
 /// Number of requests that run beside the workers. All of them may pass the checks of memory and disk at the same time.
 const THREADS_MAX: usize = 8;
 /// The same for scripts and transactions of other nodes, which get a thread however short they are.
-const UNIT_THREADS_MAX: usize = 8;
+const TRANSACTION_THREADS_MAX: usize = 8;
 
 /// Partitions that a request locks.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ pub struct LongCommands {
     running: Mutex<Vec<Holder>>,
     is_any: AtomicBool,
     threads: Arc<Semaphore>,
-    unit_threads: Arc<Semaphore>,
+    transaction_threads: Arc<Semaphore>,
     /// The next long command pauses for as long as this lives.
     breakpoint: Mutex<Option<Weak<dyn Send + Sync>>>,
 }
@@ -72,7 +72,7 @@ impl Default for LongCommands {
             running: Mutex::default(),
             is_any: AtomicBool::new(false),
             threads: Arc::new(Semaphore::new(THREADS_MAX)),
-            unit_threads: Arc::new(Semaphore::new(UNIT_THREADS_MAX)),
+            transaction_threads: Arc::new(Semaphore::new(TRANSACTION_THREADS_MAX)),
             breakpoint: Mutex::default(),
         }
     }
@@ -184,7 +184,7 @@ impl LongCommands {
 
     /// The same for a script or a transaction of another node.
     pub async fn unit_thread(&self) -> OwnedSemaphorePermit {
-        let threads = self.unit_threads.clone();
+        let threads = self.transaction_threads.clone();
         threads.acquire_owned().await.expect("it is never closed")
     }
 

@@ -118,11 +118,12 @@ impl Transaction<'_> {
         let guard = &mut self.guards[index];
         match guard.live_version(database, key, now_ms) {
             Some(version) => version.0,
-            // Number of creations, which is far below any version. Each leader of an ordered partition has its own numbers.
+            // Number of key creations, which is far below any version. Each leader of a linearizable partition has its own
+            // numbers.
             None => {
                 let term = guard
                     .replica()
-                    .map_or(0, |copy| copy.position().term.to_bits());
+                    .map_or(0, |replica| replica.position().term.to_bits());
                 u64::from(guard.creations(database, key)) | term << 32
             }
         }

@@ -1,4 +1,4 @@
-//! Changes of keys in replicated partitions: adds to each effect what replicas need to merge it.
+//! Changes of keys in eventually consistent databases: adds to each effect what replicas need to merge it.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use coterie_store::value::module;
 use super::Transaction;
 
 impl Transaction<'_> {
-    /// Applies effects to a key of a replicated partition, one after another.
+    /// Applies effects to a key of an eventually consistent database, one after another.
     pub(super) fn merge_all(
         &mut self,
         index: usize,
@@ -84,7 +84,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Tells replicas if the next write to a key starts from nothing, because the key has expired or was forgotten.
+    /// If the next write to a key starts from nothing, because the key has expired or was forgotten, logs that for the other
+    /// replicas.
     pub(super) fn begin_anew(
         &mut self,
         index: usize,
@@ -186,8 +187,8 @@ impl Transaction<'_> {
         Some(value)
     }
 
-    /// Returns the length of the value that these effects edit in place; 0 if they edit nothing. In a replicated
-    /// partition, the log needs this much room for them.
+    /// Returns the length of the value that these effects edit in place; 0 if they edit nothing. In an eventually consistent
+    /// database, the log needs this much room for them.
     pub fn edited_bytes(&self, database: DatabaseId, effects: &[Effect<'_>]) -> usize {
         if let Some(value) = self.edited_module(database, effects) {
             return value.encoded_bytes_max();

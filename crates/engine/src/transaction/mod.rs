@@ -74,7 +74,7 @@ pub struct Transaction<'a> {
     /// Version of the next effect. Effects are numbered consecutively.
     next: Version,
     payload: &'a mut Vec<u8>,
-    /// Length of the payload of earlier neighbours: see [`Transaction::begin_in_write_group`].
+    /// Length of the payload of the write group's earlier requests: see [`Transaction::begin_in_write_group`].
     settled_bytes: usize,
     /// The value of the last effect, if that is a `Put` which the payload has without it.
     large_value: Option<Box<Bytes>>,
@@ -94,7 +94,7 @@ pub struct Transaction<'a> {
     /// Number of lookups that found a key, and of those that did not.
     lookups: (u64, u64),
     counts_lookups: bool,
-    /// Incarnation that makes the changes; `None` if replicas do not merge them.
+    /// Incarnation that makes the changes; `None` unless they are eventually consistent.
     incarnation: Option<Incarnation>,
     /// Filter of the notices to record.
     wanted: Wanted,
@@ -222,7 +222,7 @@ impl<'a> Transaction<'a> {
         self.counts_lookups = false;
     }
 
-    /// Returns whether its one partition tells nobody of changes: no subscriber, tracking client or Redis replica.
+    /// Returns whether its one partition reports its changes to nobody: no subscriber, tracking client or Redis replica.
     #[inline]
     pub fn is_unobserved(&self) -> bool {
         self.wanted.is_nothing() && matches!(&self.guards[..], [only] if !only.is_tapped())
@@ -313,7 +313,7 @@ impl<'a> Transaction<'a> {
         guards.all(|guard| guard.mode_of(database) == guard.mode())
     }
 
-    /// Returns whether a database takes writes. Where replicas merge, it does not while that is about to end.
+    /// Returns whether a database takes writes. An eventually consistent one does not while it is closed for a switch of modes.
     pub fn takes_writes(&self, database: DatabaseId) -> bool {
         let mut guards = self.guards.iter();
         guards.all(|guard| {
@@ -321,8 +321,8 @@ impl<'a> Transaction<'a> {
         })
     }
 
-    /// Returns whether this node may change the locked partitions. Where their changes have one order, only the leader may;
-    /// where replicas merge, nobody while that is about to end.
+    /// Returns whether this node may change the locked partitions. In a linearizable database, only the leader may. In an
+    /// eventually consistent one, no node may while it is closed for a switch of modes.
     #[inline(always)]
     pub fn is_led(&self) -> bool {
         coterie_base::test_hooks::inject_bug!(FollowerWrites, return true);
@@ -332,8 +332,8 @@ impl<'a> Transaction<'a> {
 
     /// Returns the end of the last change of the locked partitions, if this node leads them: what a reply may be based on.
     pub fn last_change(&self) -> Option<LogOffset> {
-        let copies = self.guards.iter().filter_map(|guard| guard.replica());
-        copies.map(|copy| copy.position().end).max()
+        let replicas = self.guards.iter().filter_map(|guard| guard.replica());
+        replicas.map(|replica| replica.position().end).max()
     }
 
     /// The same for one key, as far as [that is tracked](Engine::track_written_keys).
@@ -350,7 +350,7 @@ impl<'a> Transaction<'a> {
                 .any(|guard| guard.is_linearizable_replica())
     }
 
-    /// Returns whether replicas merge the changes. A deletion must then be recorded even if the key is missing here.
+    /// Returns whether the changes are eventually consistent. A deletion must then be recorded even if the key is missing here.
     pub fn is_eventually_consistent(&self) -> bool {
         self.incarnation.is_some()
     }
@@ -372,8 +372,8 @@ impl<'a> Transaction<'a> {
     }
 }
 
-/// Shows the half of each partition that has the moment's database, which is only certain once they are locked. Returns the
-/// incarnation of changes that replicas merge, and the moment as the partitions see it.
+/// Shows in each partition the subpartition with the moment's database, which is only certain once they are locked. Returns the
+/// incarnation for eventually consistent changes, and the moment as the partitions see it.
 #[inline(always)]
 fn adapt(
     engine: &Engine,

@@ -33,7 +33,7 @@ impl Transaction<'_> {
         self.can_copy(from, to)
             // A walk would need the source, whose state may yet be rolled back.
             && !self.guards[self.guard(from)].is_walked()
-            && !self.engine.is_filling_replica()
+            && !self.engine.is_sending_snapshot()
     }
 
     /// Returns whether [`Transaction::move_by_value`] may be used for an entry that is in memory.

@@ -57,7 +57,8 @@ impl Transaction<'_> {
         self.payload.reserve(bytes);
     }
 
-    /// Sets a key to a long string. Neither the entry nor the record copies it, unless replicas merge or it may be undone.
+    /// Sets a key to a long string. Neither the entry nor the record copies it, unless the database is eventually consistent or
+    /// the change may be undone.
     pub fn put_large(
         &mut self,
         database: DatabaseId,

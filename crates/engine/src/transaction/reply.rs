@@ -205,7 +205,7 @@ impl Transaction<'_> {
         self.guards[self.guard(anchor)].encode_reply(reply)
     }
 
-    /// Ends a request, whose neighbours have sources of their own.
+    /// Ends a request. The others in its write group have sources of their own.
     #[inline]
     pub fn end_reply(&mut self) {
         (self.sources, self.records_reply) = (None, false);

@@ -185,6 +185,9 @@ impl Transaction<'_> {
     }
 
     /// Turns a string from before the policy into a sibling with the same stamp.
+    ///
+    /// That string can return if one node replaces it while another keeps it. A node overwrites concurrent values until it has
+    /// learned of the policy.
     fn convert_string(&mut self, index: usize, database: DatabaseId, key: &[u8], seen: &[Stamp]) {
         let found = self.find(database, key);
         let Some(entry) = found.filter(|entry| entry.stored_type() == Kind::String) else {

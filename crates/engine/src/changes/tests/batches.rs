@@ -31,7 +31,7 @@ pub(super) fn record_of(engine: &Engine, step: u32, keys: &[&str]) -> (Change, V
     (record, payload)
 }
 
-/// Takes in transactions that are a second apart, from step 3 on. Returns how many were taken, and how many records were logged.
+/// Applies transactions that are a second apart, from step 3 on. Returns how many were applied, and how many records were logged.
 fn follow_batch(engine: &Engine, transactions: &[&[&str]]) -> (usize, usize) {
     let steps = transactions.iter().zip(3..);
     let records = Vec::from_iter(steps.map(|(keys, step)| record_of(engine, step, keys)));

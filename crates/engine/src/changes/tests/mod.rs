@@ -314,7 +314,7 @@ fn a_rollback_or_swap_logs_no_expiry_of_a_live_key() {
 }
 
 #[test]
-fn a_checkpoint_keeps_received_offsets_in_their_halves() {
+fn a_checkpoint_keeps_received_offsets_by_consistency_mode() {
     let (directory, offset) = (tempdir().unwrap(), LogOffset::new(1, 64));
     let engine = retaining(directory.path());
     // As after the replay of a key's state.

@@ -166,7 +166,10 @@ fn a_transaction_stays_whole_if_its_parts_come_with_separate_resyncs() {
             if is_interrupted {
                 engine.vote_for(id, term).unwrap();
             } else {
-                engine.store.lock(id).change_replica(|copy| copy.miss());
+                engine
+                    .store
+                    .lock(id)
+                    .change_replica(|replica| replica.miss());
             }
             begin(id, start);
         }
@@ -194,7 +197,10 @@ fn a_transaction_stays_whole_if_the_reader_starts_while_the_replica_is_partial()
             assert_eq!(is_rewound, Ok(true));
         };
         for id in BOTH {
-            engine.store.lock(id).change_replica(|copy| copy.miss());
+            engine
+                .store
+                .lock(id)
+                .change_replica(|replica| replica.miss());
             begin(id);
         }
         assert!(engine.end_snapshot_transfer(BOTH[0], start));

@@ -83,7 +83,7 @@ impl<'a> Walk<'a, '_> {
         }
     }
 
-    /// Writes a value that was read from disk, in a database that is not replicated.
+    /// Writes a value that was read from disk, in a linearizable database.
     pub(super) fn write_loaded(
         &mut self,
         database: DatabaseId,

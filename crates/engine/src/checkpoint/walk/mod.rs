@@ -53,7 +53,7 @@ struct Walk<'a, 'r> {
     engine: &'a Engine,
     partition: PartitionId,
     walker: Walker,
-    /// The half that is written.
+    /// The consistency mode of the subpartition that is being written.
     mode: ConsistencyMode,
     writer: &'a mut dyn Sink,
     rest: &'r mut dyn FnMut(),
@@ -124,7 +124,7 @@ pub(super) fn write_listing(
         partition.set_walking(walker, false);
         // After a crash, nothing else would name the expired keys that the walk has missed.
         if engine.has_room_for_expiries() {
-            engine.tell_time(&mut partition);
+            engine.log_pending_time(&mut partition);
             engine.flush_expiries(&mut partition);
         }
         garbage.append(&mut partition.take_garbage());
@@ -152,16 +152,16 @@ impl<'a> Walk<'a, '_> {
         partition.keep_renamed(self.walker);
         self.swaps = partition.swaps();
         let (start, databases) = (partition.version(), partition.databases());
-        let (mut copy, mut modes) = (Vec::new(), Vec::new());
+        let (mut replica, mut modes) = (Vec::new(), Vec::new());
         if let Some(known) = partition.replica() {
-            encode_linearizable(known, &mut copy);
+            encode_linearizable(known, &mut replica);
         }
         // A backup has no manifest, and no use for offsets of this log.
         if self.engine.keeps_changes()
             && self.stubs.manifest.is_some()
             && let Some(index) = partition.log_index()
         {
-            index.encode(&mut copy);
+            index.encode(&mut replica);
         }
         let mut progress = Vec::new();
         if let Some(known) = partition.progress() {
@@ -191,12 +191,13 @@ impl<'a> Walk<'a, '_> {
             };
             encode_modes(&known, latest, &mut modes);
         }
-        // It also says what is not taken in any more of databases that have merged before.
-        let has_second = merges || !copy.is_empty() && partition.consistency_modes().count() > 1;
+        // The eventually consistent subpartition is written even if no database is left in it: its marks say which late changes
+        // of its former databases to discard.
+        let has_second = merges || !replica.is_empty() && partition.consistency_modes().count() > 1;
         drop(partition);
         self.writer.begin(self.partition, start, is_begun)?;
         // Before all keys: it must not change what is known of them.
-        for block in [copy, progress, time, modes, requests] {
+        for block in [replica, progress, time, modes, requests] {
             self.block = block;
             self.write_block()?;
         }

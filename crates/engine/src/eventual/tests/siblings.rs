@@ -199,9 +199,9 @@ impl<'c> Case<'c> {
         (1..REPLICAS).for_each(|other| self.receive(other, 0));
         self.now_ms += REPLICAS as u64 * SKEW_MS;
         for (at, model) in self.models.iter().enumerate() {
-            let (engine, horizon) = (&self.nodes[at].engine, Version::new(self.now_ms, 0));
+            let (engine, watermark) = (&self.nodes[at].engine, Version::new(self.now_ms, 0));
             let id = engine.store().partition_of(self.key);
-            engine.tidy(id, |partition| partition.set_gc_watermark(horizon));
+            engine.tidy(id, |partition| partition.set_gc_watermark(watermark));
             assert_eq!(self.read(at).1, model.values);
         }
     }

@@ -55,7 +55,7 @@ pub(crate) enum Step {
     /// This node's state of a key is sent to the other.
     Repair(usize, u8),
     /// Both nodes have everything, and know it.
-    /// The nodes agree on a stable horizon, but this one is not told; 2 if both are told.
+    /// The nodes agree on a GC watermark, but this one does not learn of it; 2 if both do.
     Settle(usize),
     Checkpoint(usize, Vec<(usize, Command)>, usize),
     Restart(usize),
@@ -500,22 +500,22 @@ impl World {
                         .nodes
                         .iter()
                         .map(|node| node.engine.store().lock_eventual(id).version());
-                    let horizon = versions.max().unwrap_or(Version::ZERO);
-                    let horizon = horizon.max(Version::new(now_ms, 0));
-                    // All have agreed, but not all may have been told.
-                    let told = |(at, _): &(usize, &mut Node)| at != left_out;
-                    for (_, node) in self.nodes.iter_mut().enumerate().filter(told) {
+                    let watermark = versions.max().unwrap_or(Version::ZERO);
+                    let watermark = watermark.max(Version::new(now_ms, 0));
+                    // All have agreed, but not all may have learned the result.
+                    let is_informed = |(at, _): &(usize, &mut Node)| at != left_out;
+                    for (_, node) in self.nodes.iter_mut().enumerate().filter(is_informed) {
                         node.engine
                             .store()
                             .lock_eventual(id)
-                            .set_gc_watermark(horizon);
+                            .set_gc_watermark(watermark);
                     }
                     for node in &mut self.nodes {
                         node.engine
                             .store()
                             .lock_eventual(id)
                             .clock()
-                            .observe(horizon);
+                            .observe(watermark);
                         node.settled = true;
                     }
                 }
@@ -551,7 +551,7 @@ impl World {
                 node.restart();
                 node.engine
                     .note_received(ConsistencyMode::Eventual, from, mark);
-                // Horizons are in the past by every clock.
+                // GC watermarks are in the past by every clock.
                 for (id, version) in clocks {
                     node.engine
                         .store()

@@ -131,8 +131,8 @@ pub(crate) struct Pool {
     samples: Mutex<Samples, { place::TURN }>,
     /// See [`Engine::take_evicted_coldness`].
     evicted_coldness: Mutex<Option<u64>>,
-    /// By partition: whether this node decides which keys are evicted of databases that replicas merge. Of others, the
-    /// leader does.
+    /// By partition: whether this node decides which keys of eventually consistent databases are evicted. In linearizable ones,
+    /// the leader does.
     leads: Box<[AtomicBool]>,
 }
 
@@ -152,8 +152,8 @@ impl Pool {
 }
 
 impl Engine {
-    /// Sets whether this node decides which keys of a partition are evicted, of databases that replicas merge. Only the first
-    /// replica does.
+    /// Sets whether this node decides which keys are evicted from the eventually consistent databases of a partition. Only the
+    /// first replica does.
     pub fn set_leading(&self, partition: PartitionId, leads: bool) {
         self.eviction.leads[partition.index()].store(leads, Ordering::Relaxed);
     }
@@ -365,7 +365,7 @@ impl Engine {
         locked == self.store.layout().count()
     }
 
-    /// Returns whether this node chooses the keys to evict in the half that is shown.
+    /// Returns whether this node chooses the keys to evict in the subpartition that is shown.
     fn may_evict(&self, partition: &PartitionGuard<'_>) -> bool {
         match partition.mode() {
             _ if partition.region().access() != Access::Open => false,

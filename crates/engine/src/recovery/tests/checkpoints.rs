@@ -80,8 +80,8 @@ fn a_large_collection_is_written_as_it_was_at_one_moment() {
         kind: Kind::Expire { ttl: Some(90) },
     });
     let ways = [
-        vec![Step::Unit(vec![undone.clone()], false)],
-        vec![Step::Unit(vec![undone], false); 9],
+        vec![Step::Transaction(vec![undone.clone()], false)],
+        vec![Step::Transaction(vec![undone], false); 9],
         vec![hash(0, 0..3), hash(0, 5..9)],
         vec![remove()],
         vec![remove(), hash(0, 7..9)],

@@ -38,7 +38,7 @@ fn check(chapters: Vec<Chapter>) -> Result<(), TestCaseError> {
     for mut chapter in chapters {
         let (Chapter::Checkpoint(steps, _) | Chapter::Restart(steps)) = &mut chapter;
         for step in steps {
-            if let Step::Unit(acts, _) = step {
+            if let Step::Transaction(acts, _) = step {
                 // Commands don't use that effect while history is retained.
                 acts.retain(|act| !matches!(act, Act::Copy(..)));
             }

@@ -1,9 +1,9 @@
 //! Random histories with checkpoints in between: recovery restores the exact state.
 
 mod checkpoints;
-mod copies;
 mod history;
 mod moves;
+mod replicas;
 mod strategies;
 mod tiered;
 
@@ -93,7 +93,7 @@ enum Step {
     /// A transaction that is dropped before its commit.
     Abandoned(Vec<Change>),
     /// A transaction of several commands that is committed or rolled back.
-    Unit(Vec<Act>, bool),
+    Transaction(Vec<Act>, bool),
     Clear(u16),
     ClearAll,
     /// A key takes the value of the next key of its partition, by a leader's effects.
@@ -238,7 +238,7 @@ impl<'d> World<'d> {
                     transaction.commit();
                 }
             }
-            Step::Unit(acts, keep) => {
+            Step::Transaction(acts, keep) => {
                 engine
                     .raise_cluster_version(ClusterVersion::NEWEST)
                     .unwrap();

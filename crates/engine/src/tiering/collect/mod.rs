@@ -179,8 +179,8 @@ impl Engine {
         // Writers must not wait for a checkpoint that waits for them.
         let wants_checkpoint =
             (usage.retired > retired_max || self.needs_log_space()) && !self.holds_checkpoints();
-        let is_news = tiering.set_wants_checkpoint(wants_checkpoint);
-        if is_short && (has_worked || is_news) {
+        let is_newly_wanted = tiering.set_wants_checkpoint(wants_checkpoint);
+        if is_short && (has_worked || is_newly_wanted) {
             // Writers can wait for the space now, instead of being refused or evicting keys.
             tiering.spiller_waker().wake();
         }

@@ -18,7 +18,7 @@ use crate::tiering::{TierOptions, TierSettings};
 
 /// A rule that is left out, to show that the tests depend on it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Flaw {
+enum InjectedBug {
     SkipsSync,
     DeletesListedFiles,
 }
@@ -29,7 +29,7 @@ struct Disk {
     files: MemoryStore,
     synced: Mutex<BTreeMap<u32, u64>>,
     removed: Mutex<Vec<u32>>,
-    flaw: Option<Flaw>,
+    bug: Option<InjectedBug>,
     free_bytes: Mutex<Option<u64>>,
 }
 
@@ -47,7 +47,7 @@ impl ValueStore for Disk {
         let length = self.list()?.into_iter().find(|it| it.0 == file);
         self.synced
             .lock()
-            .extend(length.filter(|_| file == 0 || self.flaw != Some(Flaw::SkipsSync)));
+            .extend(length.filter(|_| file == 0 || self.bug != Some(InjectedBug::SkipsSync)));
         Ok(())
     }
 
@@ -76,11 +76,11 @@ struct Machine {
 }
 
 impl Machine {
-    fn new(flaw: Option<Flaw>) -> Self {
+    fn new(bug: Option<InjectedBug>) -> Self {
         Machine {
             directory: TempDir::new().unwrap(),
             disk: Arc::new(Disk {
-                flaw,
+                bug,
                 ..Disk::default()
             }),
         }
@@ -110,7 +110,7 @@ impl Machine {
 
     /// Returns what a kill or a power loss would leave now, if all writes have been acknowledged with `durability always`.
     fn crash(&self, world: &World<'_>, rng: &mut StdRng) -> Machine {
-        let (log, image) = (world.engine.log(), Machine::new(self.disk.flaw));
+        let (log, image) = (world.engine.log(), Machine::new(self.disk.bug));
         log.wait_until_durable(log.appended()).unwrap();
         let names = fs::read_dir(world.directory)
             .unwrap()
@@ -157,13 +157,13 @@ type Crashed = (Machine, u64, BTreeMap<(u16, Vec<u8>), Seen>);
 
 impl History {
     /// Returns the bytes of the files that garbage collection has deleted.
-    fn run(seed: u8, flaw: Option<Flaw>) -> u64 {
+    fn run(seed: u8, bug: Option<InjectedBug>) -> u64 {
         let chance = TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]);
         let mut history = History {
             rng: StdRng::seed_from_u64(seed.into()),
             runner: TestRunner::new_with_rng(ProptestConfig::default(), chance),
             left: 0,
-            crashed: Some((Machine::new(flaw), START_MS, BTreeMap::new())),
+            crashed: Some((Machine::new(bug), START_MS, BTreeMap::new())),
         };
         let mut reclaimed = 0;
         for starts_left in (0..6).rev() {
@@ -216,7 +216,7 @@ impl History {
             }
             2..30 => engine.spill_all().unwrap(),
             30..50 => {
-                if machine.disk.flaw == Some(Flaw::DeletesListedFiles)
+                if machine.disk.bug == Some(InjectedBug::DeletesListedFiles)
                     && !engine.checkpoints().status().running
                 {
                     engine
@@ -239,9 +239,9 @@ impl History {
     }
 }
 
-fn run_seeds(flaw: Option<Flaw>) {
+fn run_seeds(bug: Option<InjectedBug>) {
     let seeds = (ProptestConfig::default().cases / 32).clamp(8, 255) as u8;
-    let reclaimed: u64 = (0..seeds).map(|seed| History::run(seed, flaw)).sum();
+    let reclaimed: u64 = (0..seeds).map(|seed| History::run(seed, bug)).sum();
     assert!(reclaimed > 0);
 }
 
@@ -253,13 +253,13 @@ fn crashes_lose_nothing_and_revive_nothing() {
 #[test]
 #[should_panic(expected = "no value is lost")]
 fn value_files_must_be_synced_before_a_checkpoint() {
-    run_seeds(Some(Flaw::SkipsSync));
+    run_seeds(Some(InjectedBug::SkipsSync));
 }
 
 #[test]
 #[should_panic(expected = "no value is lost")]
 fn value_files_must_outlive_the_checkpoints_that_list_them() {
-    run_seeds(Some(Flaw::DeletesListedFiles));
+    run_seeds(Some(InjectedBug::DeletesListedFiles));
 }
 
 /// Writes a value, and spills it.

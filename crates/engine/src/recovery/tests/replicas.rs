@@ -1,4 +1,4 @@
-//! A copy of an ordered partition knows after a restart that it is short, and which requests were executed.
+//! After a restart, a linearizable replica knows whether it may have lost part of its log, and which requests were executed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -93,52 +93,54 @@ fn a_checkpoint_knows_which_requests_were_executed() {
 }
 
 #[test]
-fn a_filled_copy_knows_which_requests_were_executed() {
+fn a_snapshot_transfer_carries_the_executed_requests() {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let leader = replica(directories[0].path(), LEADER);
-    let copy = replica(directories[1].path(), Incarnation(2));
+    let follower = replica(directories[1].path(), Incarnation(2));
     execute_requests(&leader);
     let partition = leader.store().partition_of(KEY);
     let last = (DatabaseId(super::DATABASES - 1), 0);
     let chunk = leader.next_chunk(partition, TERM, last).unwrap();
     let requests = chunk.operations.unwrap();
-    copy.begin_snapshot_transfer(partition, TERM).unwrap();
-    wait_for_room(&copy, requests.len());
+    follower.begin_snapshot_transfer(partition, TERM).unwrap();
+    wait_for_room(&follower, requests.len());
     let change = (chunk.version, partition, DatabaseId::DEFAULT);
-    copy.follow(
-        LEADER,
-        (chunk.position.end, LogOffset::ZERO),
-        change,
-        &requests,
-        Some((TERM, &|_| true)),
-    )
-    .unwrap();
-    assert!(copy.end_snapshot_transfer(partition, chunk.position));
-    expect_requests(&copy);
-    drop(copy);
+    follower
+        .follow(
+            LEADER,
+            (chunk.position.end, LogOffset::ZERO),
+            change,
+            &requests,
+            Some((TERM, &|_| true)),
+        )
+        .unwrap();
+    assert!(follower.end_snapshot_transfer(partition, chunk.position));
+    expect_requests(&follower);
+    drop(follower);
     expect_requests(&open(directories[1].path()));
 }
 
 #[test]
-fn a_start_that_is_sent_again_leaves_a_copy_short() {
+fn a_start_that_is_sent_again_does_not_clear_possible_log_loss() {
     let directory = tempfile::tempdir().unwrap();
     drop(replica(directory.path(), Incarnation(2)));
     std::fs::write(directory.path().join("BOOT"), "another\n").unwrap();
     std::fs::remove_file(directory.path().join("REACHED")).unwrap();
-    let copy = replica(directory.path(), Incarnation(2));
-    let partition = copy.store().partition_of(KEY);
+    let follower = replica(directory.path(), Incarnation(2));
+    let partition = follower.store().partition_of(KEY);
     let start = StartBody {
         term: TERM,
         after: Position::ZERO,
         past: Vec::new(),
         from: LogOffset::ZERO,
     };
-    copy.join_term(partition, &start, LogOffset::new(1, 800))
+    follower
+        .join_term(partition, &start, LogOffset::new(1, 800))
         .unwrap();
-    copy.caught_up(partition, TERM.next(LEADER));
-    assert!(copy.replica_of(partition).may_have_lost_log());
-    copy.caught_up(partition, TERM);
-    assert!(!copy.replica_of(partition).may_have_lost_log());
+    follower.caught_up(partition, TERM.next(LEADER));
+    assert!(follower.replica_of(partition).may_have_lost_log());
+    follower.caught_up(partition, TERM);
+    assert!(!follower.replica_of(partition).may_have_lost_log());
 }
 
 #[test]
