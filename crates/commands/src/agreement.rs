@@ -1,6 +1,6 @@
 //! Changes users, libraries and settings through the topology's consensus, and puts agreed ones in force.
 //!
-//! Each family has a file `agreed.rs` with the encoding of its entries.
+//! `acl/agreed.rs`, `config/agreed.rs` and `functions/agreed.rs` have the encodings of their entries.
 
 use std::io;
 use std::path::Path;

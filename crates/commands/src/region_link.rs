@@ -8,7 +8,7 @@ use coterie_executor::spec::{
 };
 use coterie_executor::{CommandError, CommandResult, Control};
 use coterie_feeds::regions::apply::{self, handler, message};
-use coterie_feeds::regions::link::{news, sender, wire};
+use coterie_feeds::regions::link::{sender, status, wire};
 
 use crate::acl;
 
@@ -82,12 +82,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .handler(Handler::Deferred(|call| apply::GATHERING.serve(call)))
         .summary("Internal: merges the writes of all replicas into their leaders.")
         .flags(&[Flags::INTERNAL]),
-    command(news::NEWS, 2, LINK)
-        .handler(Handler::Control(news::hear))
+    command(status::STATUS, 2, LINK)
+        .handler(Handler::Control(status::hear))
         .summary("Internal: the progress of the node that follows another region.")
         .flags(&[Flags::INTERNAL]),
-    command(news::BARRIER, 1, LINK)
-        .handler(Handler::Deferred(news::barrier))
+    command(status::BARRIER, 1, LINK)
+        .handler(Handler::Deferred(status::barrier))
         .summary("Internal: waits until a standby has caught up.")
         .flags(&[Flags::INTERNAL]),
 ];

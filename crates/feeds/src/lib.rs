@@ -1,4 +1,5 @@
 //! Streams of changes that enter or leave a cluster: the change feed, standby clusters, and replication from and to Redis.
+//! `README.md` maps the folders, and lists their pages.
 //!
 //! It must not know of the handlers of commands, or of the ports of clients.
 //!

@@ -2,10 +2,8 @@
 //!
 //! It must not know of other commands, or of the protocol or port by which a request has come.
 //!
-//! `FT.*`: secondary indexes and their queries. `crates/search/README.md` has the rules Q1 to Q10, which the code cites.
-//!
-//! `coterie_search` parses, indexes and matches. These files give it the store's changes, and take its answers through
-//! the cluster.
+//! `coterie_search` parses, indexes and matches. `crates/search/README.md` describes both crates, and has the rules Q1 to Q10,
+//! which the code cites.
 //!
 //! This crate is internal, and may change in any version.
 

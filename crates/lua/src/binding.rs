@@ -79,7 +79,7 @@ enum Asked {
 }
 
 impl Binding {
-    /// Creates a door without a server.
+    /// Creates a binding without a server.
     pub fn new(watch: Watch) -> Rc<Self> {
         Rc::new(Binding {
             watch,
@@ -206,13 +206,13 @@ fn words(state: *mut lua_State, request: &mut OwnedRequest) -> Result<(), Asked>
     Ok(())
 }
 
-/// Implements `redis.call`, or `redis.pcall` if `CATCHES`. The upvalues are the door and a function that raises
+/// Implements `redis.call`, or `redis.pcall` if `CATCHES`. The upvalues are the binding and a function that raises
 /// its argument as an error; if that is nil, it raises the reason for which the script has to end.
 ///
 /// # Safety
 /// Lua calls it, with these upvalues.
 unsafe extern "C-unwind" fn call<const CATCHES: bool>(state: *mut lua_State) -> c_int {
-    // SAFETY: the first upvalue is the door, which lives as long as the interpreter. From here on there is nothing in
+    // SAFETY: the first upvalue is the binding, which lives as long as the interpreter. From here on there is nothing in
     // this frame or those of what it calls that would have to be dropped, but in `Binding::ask`, which raises nothing.
     // After it the stack is empty, with at least the room that a function of C finds there (LUA_MINSTACK).
     unsafe {

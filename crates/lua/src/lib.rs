@@ -1,4 +1,4 @@
-//! Lua 5.1 as in Redis, for scripts and functions.
+//! Lua 5.1 as in Redis, for scripts and functions. `README.md` describes how they run and are stored.
 //!
 //! It must not know how a command is executed: a [`Host`] does that for it.
 //!

@@ -1,4 +1,6 @@
 //! Limits on running scripts: the time they take, and the memory that they take outside of the interpreter.
+//!
+//! A single call of Lua's own library, such as a huge `table.concat`, cannot be interrupted.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -50,7 +50,7 @@ pub fn prepare_rename(
         .transaction
         .find(call.database, from)
         .and_then(|it| it.module());
-    // Where replicas merge, values can't be edited (K6).
+    // In an eventually consistent database, values can't be edited (K6).
     if let Some(value) = value
         .filter(|_| !call.transaction.is_eventually_consistent())
         .cloned()
@@ -142,7 +142,7 @@ impl Host for Server<'_, '_> {
             return self.get(key);
         }
         // The handler goes on as if the key were missing, and so finds its other links too. That outcome is discarded, except
-        // where replicas merge: there, values can only be read, each by itself (K6).
+        // in an eventually consistent database: there, values can only be read, each by itself (K6).
         if !self.transaction.is_eventually_consistent() {
             let mut missing = self.missing.borrow_mut();
             let most = missing.entry(key.into()).or_insert(needed);

@@ -82,7 +82,7 @@ fn apply(call: &mut Call<'_, '_>, effects: &mut [Effect<'_>], is_verbatim: bool)
     }
     let by_key = || effects.chunk_by(|a, b| a.key() == b.key());
     if call.transaction.is_eventually_consistent() {
-        // Where replicas merge, the whole value is logged.
+        // In an eventually consistent database, the whole value is logged.
         let values =
             by_key().filter_map(|it| call.transaction.find(call.database, it[0].key()?)?.module());
         call.offload_policy

@@ -1,4 +1,5 @@
 //! Secondary indexes over hashes and JSON documents, and the queries of `FT.SEARCH`, `FT.AGGREGATE` and `FT.HYBRID`.
+//! `README.md` has their design, and the rules Q1 to Q10.
 //!
 //! This crate is internal to Coterie. It must not know the store, the cluster, files, threads, locks or clocks, so its
 //! work comes in steps that the caller runs under the locks that each needs.

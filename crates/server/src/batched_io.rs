@@ -5,7 +5,7 @@
 //! all. Thus a request takes one poll of its task and a share of two system calls, and its data is prefetched with that
 //! of the others.
 //!
-//! A round only tries once. Where nothing or too little has moved, the connection tries by itself, and finds its socket
+//! A batch tries each socket only once. Where nothing or too little has moved, the connection tries by itself, and finds its socket
 //! full or closed.
 
 use std::cell::RefCell;
@@ -34,10 +34,10 @@ thread_local! {
     static RECEIVES: RefCell<VecDeque<(Source, Arc<Waiter>)>> = RefCell::default();
 }
 
-/// Replies that the next round sends.
+/// Replies that the next batch sends.
 #[derive(Default)]
 struct Sends {
-    round: u64,
+    batch: u64,
     queue: Vec<Replies>,
 }
 
@@ -51,7 +51,7 @@ struct Replies {
 /// A socket to receive from, and the database of its requests.
 type Source = (Socket, DatabaseId);
 
-/// The side of a [`Wait`] that rounds see. It is also the waker of the socket.
+/// The side of a [`Wait`] that the thread's queues hold. It is also the waker of the socket.
 struct Waiter {
     task: Waker,
     state: Mutex<State>,
@@ -74,8 +74,8 @@ enum Input {
 
 /// Tells who reads a connection's next input.
 pub enum Reader {
-    /// It prefetches from this database.
-    Round(DatabaseId),
+    /// The thread's next batch, which prefetches from this database.
+    Batch(DatabaseId),
     Connection,
 }
 
@@ -98,14 +98,14 @@ impl Wake for Waiter {
 }
 
 /// A connection's wait for its next request. When it is dropped, the connection's buffers get what was received and
-/// what could not be sent, and no round has its socket any more.
+/// what could not be sent, and no batch has its socket any more.
 pub struct Wait<'a> {
     node: &'a Node,
     input: &'a mut BytesMut,
     output: &'a mut Output,
     waiter: Arc<Waiter>,
-    /// The round that sends its replies.
-    round: Option<u64>,
+    /// The number of the batch that sends its replies.
+    batch: Option<u64>,
 }
 
 impl<'a> Wait<'a> {
@@ -119,7 +119,7 @@ impl<'a> Wait<'a> {
         debug_assert!(input.is_empty());
         let state = Mutex::new(State {
             input: Input::Awaited(match reader {
-                Reader::Round(database) => Some((socket.clone(), database)),
+                Reader::Batch(database) => Some((socket.clone(), database)),
                 Reader::Connection => None,
             }),
             unsent: None,
@@ -133,14 +133,14 @@ impl<'a> Wait<'a> {
             client: client.clone(),
             waiter: waiter.clone(),
         });
-        let round = replies.map(|replies| SENDS.with_borrow_mut(|sends| sends.add(replies, node)));
+        let batch = replies.map(|replies| SENDS.with_borrow_mut(|sends| sends.add(replies, node)));
         socket.wake_when_readable(waiter.clone().into());
         Wait {
             node,
             input,
             output,
             waiter,
-            round,
+            batch,
         }
     }
 
@@ -153,9 +153,9 @@ impl<'a> Wait<'a> {
     }
 
     fn send(&mut self) {
-        if let Some(own) = self.round.take() {
+        if let Some(own) = self.batch.take() {
             SENDS.with_borrow_mut(|sends| {
-                if sends.round == own {
+                if sends.batch == own {
                     sends.send(self.node);
                 }
             });
@@ -183,9 +183,9 @@ impl Drop for Wait<'_> {
 }
 
 impl Sends {
-    /// Returns the round that sends these replies.
+    /// Returns the number of the batch that sends these replies.
     fn add(&mut self, replies: Replies, node: &Node) -> u64 {
-        let round = self.round;
+        let batch = self.batch;
         if self.queue.is_empty() {
             // It runs again after all tasks that are ready now.
             replies.waiter.task.wake_by_ref();
@@ -194,11 +194,11 @@ impl Sends {
         if self.queue.len() == TRANSFERS_MAX {
             self.send(node);
         }
-        round
+        batch
     }
 
     fn send(&mut self, node: &Node) {
-        self.round += 1;
+        self.batch += 1;
         let sends =
             (self.queue.iter()).map(|it| Transfer::Send(it.socket.as_fd(), it.output.rest()));
         let moved = transfer(&mut Each::from_iter(sends), node.config.load().io_uring);

@@ -1,4 +1,5 @@
 //! The ports of clients: RESP connections, native clients, forwarded requests, and data over HTTP and gRPC.
+//! `README.md` describes connections, and lists the further pages.
 //!
 //! It must not know of the handlers of commands, which it reaches through the executor.
 //!

@@ -1,4 +1,4 @@
-//! A client's TCP or Unix socket, which its connection shares with the [rounds](crate::batched_io) of its thread.
+//! A client's TCP or Unix socket, which its connection shares with the [batched I/O](crate::batched_io) of its thread.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

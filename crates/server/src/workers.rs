@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Number of task polls after which a busy worker checks its sockets. Sooner would cut its rounds into pieces.
+/// Number of task polls after which a busy worker checks its sockets. Sooner would split its batches of I/O.
 const EVENT_INTERVAL: u32 = 127;
 /// Time within which a worker answers, unless a task blocks it.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(20);

@@ -83,7 +83,7 @@ pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred,
 
 /// Applies the settings that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
-    let news = common.since(earlier, Topic::Setting);
+    let changed = common.since(earlier, Topic::Setting);
     let applied_elsewhere = [
         healing::NAME,
         layout::NAME,
@@ -95,7 +95,7 @@ pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
         b"region-auto-resync",
     ];
     for (name, value) in
-        news.filter(|(name, _)| !is_value(name) && !applied_elsewhere.contains(name))
+        changed.filter(|(name, _)| !is_value(name) && !applied_elsewhere.contains(name))
     {
         if let Err(error) = node.change_config(|current| current.with_entry(name, value)) {
             tracing::error!(%error, "this version can't apply a cluster-wide setting");

@@ -55,7 +55,8 @@ pub fn get(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Returns whether a partition of this node merges a database: a change to `strict` waits for all replicas.
+/// Returns whether a database is still eventually consistent in a partition of this node: a change to `strict` waits for all
+/// replicas.
 fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
     let store = call.node.engine.store();
     let Some(replication) = call
@@ -73,8 +74,8 @@ fn still_merges(call: &Control<'_, '_>, database: Option<DatabaseId>) -> bool {
     };
     let mut merges = false;
     for id in store.ids().filter(|id| replication.holds(*id)) {
-        (call.view()).look(id, database, &mut |half| {
-            merges |= half.is_eventually_consistent()
+        (call.view()).look(id, database, &mut |subpartition| {
+            merges |= subpartition.is_eventually_consistent()
         });
     }
     merges

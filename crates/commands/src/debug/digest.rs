@@ -36,7 +36,7 @@ fn add(
     Ok(())
 }
 
-/// Returns a checksum of the keys in a half of a partition.
+/// Returns a checksum of the keys in a subpartition.
 pub(super) fn digest_of_partition(partition: &Partition, now_ms: u64) -> Result<u64, CommandError> {
     let mut total = Checksum::default();
     for database in partition.databases() {

@@ -196,7 +196,7 @@ fn cluster_digest(call: &mut Control<'_, '_>) -> Outcome {
     for number in asked {
         call.view()
             .look_at_all(PartitionId(number), &mut |partition| {
-                // Nodes without anything to merge may lack the half for it.
+                // A node without eventually consistent data may lack that subpartition, so empty buckets don't count.
                 for (number, bucket) in partition.tree().iter().enumerate() {
                     if *bucket != 0 {
                         digest.update(&(number as u64).to_le_bytes());

@@ -220,7 +220,7 @@ pub(crate) fn kept(value: AnyValue, now_ms: u64, incarnation: Incarnation) -> Op
             if elements.is_empty() && kind == Kind::Hash {
                 return None;
             }
-            // Only replicas that merge have an incarnation, and can keep siblings.
+            // Only writes to an eventually consistent database have an incarnation, and only such a database keeps siblings.
             let fields = elements
                 .iter()
                 .map(|(field, value, _)| (&field[..], &value[..]));

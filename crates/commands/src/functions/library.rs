@@ -148,8 +148,7 @@ pub fn open(node: &Arc<Node>) -> io::Result<()> {
             .as_deref()
             .map(|code| compile(code, ACCEPTED_WITHIN))
             .transpose();
-        node.functions
-            .take_in(&change, library.map_err(unreadable)?);
+        node.functions.merge(&change, library.map_err(unreadable)?);
     }
     Ok(())
 }

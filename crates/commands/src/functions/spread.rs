@@ -58,7 +58,7 @@ async fn tell(peer: Arc<Peer>, changes: Vec<Change>) {
 
 /// Applies a change that another node has sent.
 pub async fn hear(node: Arc<Node>, body: &[u8]) {
-    if take_in(&node, body, LOADED_WITHIN)
+    if merge_change(&node, body, LOADED_WITHIN)
         && let Err(error) = keep(node).await
     {
         tracing::error!(
@@ -69,12 +69,12 @@ pub async fn hear(node: Arc<Node>, body: &[u8]) {
 }
 
 /// Merges an encoded change of another node. Returns whether the libraries have changed.
-pub(super) fn take_in(node: &Node, encoded: &[u8], within: Duration) -> bool {
+pub(super) fn merge_change(node: &Node, encoded: &[u8], within: Duration) -> bool {
     let Ok(change) = postcard::from_bytes::<Change>(encoded) else {
         tracing::warn!("ignored a malformed change of a library");
         return false;
     };
-    if !node.functions.is_news(&change) {
+    if !node.functions.is_newer(&change) {
         return false;
     }
     let name = String::from_utf8_lossy(&change.name);
@@ -87,7 +87,7 @@ pub(super) fn take_in(node: &Node, encoded: &[u8], within: Duration) -> bool {
             return false;
         }
     };
-    node.functions.take_in(&change, library);
+    node.functions.merge(&change, library);
     true
 }
 

@@ -94,7 +94,7 @@ pub fn hdel(call: &mut Call<'_, '_>) -> CommandResult {
         let is_here = hash.is_some_and(|hash| hash.value(field).is_some());
         found += i64::from(is_here);
         deleted.extend((is_here && wants_fields).then_some(field));
-        // In a replicated database, missing fields are deleted too: another replica may have them already.
+        // In an eventually consistent database, missing fields are deleted too: another replica may have them already.
         if is_here || is_eventually_consistent {
             let (kind, element) = (Kind::Hash, field);
             effects.push(Effect::ElementDelete { kind, key, element });

@@ -29,7 +29,7 @@ fn hash<'t>(call: &'t mut Call<'_, '_>) -> Result<Option<HashView<'t>>, CommandE
 }
 
 /// Sets fields of the hash at the call's key, which is created if missing, and sends `event`. Returns the number of
-/// new fields; 0 where replicas merge.
+/// new fields; 0 in an eventually consistent database.
 fn set_fields<'a>(
     call: &mut Call<'_, '_>,
     pairs: impl Iterator<Item = (&'a [u8], &'a [u8])> + Clone,

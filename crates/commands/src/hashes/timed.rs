@@ -174,7 +174,7 @@ pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
             Expiry::Remove => None,
             Expiry::At(at) => Some(at),
             Expiry::Passed => {
-                // Where replicas merge, another one may have the field already.
+                // In an eventually consistent database, another replica may have the field already.
                 let deletes = (merges || having(field).is_some()) && gone.insert(field);
                 return deletes.then_some(Effect::ElementDelete {
                     kind,

@@ -44,7 +44,7 @@ fn count_one(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Caches the estimate in the sketch, where that is cheap. In a replicated database the whole sketch would be sent to
+/// Caches the estimate in the sketch, where that is cheap. In an eventually consistent database the whole sketch would be sent to
 /// the replicas. A full log must not make the command fail.
 fn note_estimate(call: &mut Call<'_, '_>, key: &[u8], estimate: u64) {
     let (offset, bytes) = cache(estimate);

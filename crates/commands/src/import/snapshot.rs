@@ -133,13 +133,13 @@ impl Snapshot {
         )
     }
 
-    /// The same, where no thread gets a later batch before one with an item that `is_linearizable_replica` has been taken.
+    /// The same, but a batch with an item that `needs_order` is taken before any thread gets a later one.
     pub(super) fn read_with<E: From<ImportError>>(
         &self,
-        is_linearizable_replica: impl Fn(&Item<'_>) -> bool,
+        needs_order: impl Fn(&Item<'_>) -> bool,
         take: impl FnMut(&[Item<'_>]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let outcome = self.take_turns(is_linearizable_replica, take);
+        let outcome = self.take_turns(needs_order, take);
         self.reading.lock().is_over = true;
         outcome
     }
@@ -168,7 +168,7 @@ impl Snapshot {
 
     fn take_turns<E: From<ImportError>>(
         &self,
-        is_linearizable_replica: impl Fn(&Item<'_>) -> bool,
+        needs_order: impl Fn(&Item<'_>) -> bool,
         mut take: impl FnMut(&[Item<'_>]) -> Result<(), E>,
     ) -> Result<(), E> {
         loop {
@@ -194,7 +194,7 @@ impl Snapshot {
             // The frame has a checksum of its own, at its end.
             while is_over && self.is_compressed && self.fill(&mut reading, &mut Vec::new())? > 0 {}
             reading.unused = bytes[used..].to_vec();
-            if items.iter().any(&is_linearizable_replica) {
+            if items.iter().any(&needs_order) {
                 take(&items)?;
                 reading.is_over = is_over;
             } else {

@@ -77,7 +77,7 @@ fn compute(
     match failure {
         None => Ok(()),
         Some(line) if is_read_only => Err(CommandError::Bytes(line)),
-        // This rolls the unit back.
+        // This rolls the transaction back.
         Some(line) => Err(CommandError::Stopped(line)),
     }
 }

@@ -39,7 +39,7 @@ impl<'a> Plan<'a> {
         let effect = match (operation.action, operation.new_value(now_ms)) {
             (Action::Check, _) => None,
             (_, Some(value)) => Some(element_effect(kind, key, (element, value, expire_at))),
-            // Where replicas merge, another one may have the item already.
+            // In an eventually consistent database, another replica may have the item already.
             (_, None) => {
                 (old.is_some() || merges).then_some(Effect::ElementDelete { kind, key, element })
             }

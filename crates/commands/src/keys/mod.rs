@@ -23,7 +23,7 @@ fn del(call: &mut Call<'_, '_>) -> CommandResult {
     let mut deleted = 0;
     for key in call.request.iter().skip(1) {
         let is_here = call.transaction.peek(call.database, key).is_some();
-        // In a replicated database, missing keys are deleted too: another replica may have them already.
+        // In an eventually consistent database, missing keys are deleted too: another replica may have them already.
         if is_here || call.transaction.is_eventually_consistent() {
             call.transaction
                 .apply(call.database, &Effect::Delete { key });
@@ -336,12 +336,12 @@ fn database(call: &Call<'_, '_>, number: i32) -> Result<DatabaseId, CommandError
     if call.transaction.has_database(database) {
         Ok(database)
     } else {
-        Err(APART)
+        Err(MIXED_MODES)
     }
 }
 
-/// Refusal of a request that concerns a database with one order and one that replicas merge.
-const APART: CommandError = CommandError::line(
+/// Refusal of a request that concerns both a linearizable and an eventually consistent database.
+const MIXED_MODES: CommandError = CommandError::line(
     "ERR A command can't use both an eventually consistent database and a linearizable one (see COTERIE.POLICY). \
      Use DUMP and RESTORE",
 );

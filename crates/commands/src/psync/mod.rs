@@ -57,7 +57,7 @@ fn replconf(call: &mut Control<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Takes in an option of `REPLCONF`.
+/// Applies an option of `REPLCONF`.
 fn set_option(handshake: &mut Handshake, name: &[u8], value: &[u8]) -> CommandResult {
     let is = |word: &[u8]| value.eq_ignore_ascii_case(word);
     let number = || parse_i64(value).ok_or(CommandError::NotInteger);

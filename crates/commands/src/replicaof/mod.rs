@@ -1,4 +1,4 @@
-//! The command `REPLICAOF`: its checks before following begins, and its way to the runner when following ends.
+//! The command `REPLICAOF`: its checks before inbound replication begins, and its way to the runner to end it.
 
 pub mod report;
 mod table;
@@ -143,7 +143,7 @@ async fn end_here(node: &Node, is_forced: bool) -> CommandResult {
         .map_err(|line| CommandError::Line(line.into()))
 }
 
-/// Has the runner end following; `None` if it does not answer.
+/// Has the runner end inbound replication; `None` if it does not answer.
 async fn end_at_runner(node: &Node, plan: &Plan, is_forced: bool) -> Option<CommandResult> {
     let peer = node.replication()?.peers.find(plan.runner)?;
     let words = ["REPLICAOF", "NO", "ONE", "FORCE"];

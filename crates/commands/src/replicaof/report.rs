@@ -8,7 +8,7 @@ use coterie_protocol::ReplyWriter;
 
 use crate::report::{Field, Value, human_bytes};
 
-/// The state of following, over all links.
+/// The state of inbound replication, over all links.
 pub struct Summary {
     plan: Plan,
     progress: Progress,

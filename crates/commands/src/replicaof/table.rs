@@ -1,10 +1,10 @@
-//! Command table of `REPLICAOF`, and of what the nodes of a following cluster ask each other.
+//! Command table of `REPLICAOF`, and of what the nodes of a cluster ask each other during inbound replication.
 
 use coterie_executor::spec::{
     Audit, CommandSpec, Databases, Flags, Handler, KEY, KeyFlags, KeySpec, Secrets, command,
     integer, string, word,
 };
-use coterie_feeds::redis_replication::inbound::{NEWS, WHOLE, across, upkeep};
+use coterie_feeds::redis_replication::inbound::{PROGRESS, WHOLE, across, upkeep};
 
 /// Common properties of these commands.
 const SERVER: CommandSpec = CommandSpec::NEW.flags(&[Flags::NOSCRIPT]).group("server");
@@ -33,7 +33,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Replicates from a Redis or Valkey server. NO ONE stops that and accepts writes.")
         .since("5.0.0"),
     command("slaveof", -3, REPLICAOF).summary("The earlier name of REPLICAOF."),
-    command(NEWS, 2, SERVER)
+    command(PROGRESS, 2, SERVER)
         .handler(Handler::Control(upkeep::hear))
         .summary("Internal: the progress of the node that follows a source.")
         .flags(&[Flags::UNLOGGED, Flags::ALLOW_BUSY, Flags::INTERNAL])

@@ -1,4 +1,4 @@
-//! Interface between a running script and the server: commands are executed in the script's unit.
+//! Interface between a running script and the server: commands are executed in the script's transaction.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -34,7 +34,7 @@ pub struct TransactionHost<'a, 'u> {
     may_go_on: MayGoOn,
     /// Whether the script's reply is an error, or an array that contains one.
     pub has_failed: bool,
-    /// Set when the unit must be restarted, so that the rest of this run does not count.
+    /// Set when the transaction must be restarted, so that the rest of this run does not count.
     pub given_up: Option<CommandError>,
 }
 

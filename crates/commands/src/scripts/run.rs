@@ -157,7 +157,7 @@ fn execute(
     Ok(())
 }
 
-/// Runs Lua code in a unit, with this thread's interpreter. The code may do what it declares, but must not write if it
+/// Runs Lua code in a transaction, with this thread's interpreter. The code may do what it declares, but must not write if it
 /// is read-only. If it fails, its error is the reply.
 ///
 /// # Errors
@@ -255,7 +255,7 @@ fn put_back(interpreter: Box<Interpreter>) {
     }
 }
 
-/// Uses this thread's interpreter outside a unit.
+/// Uses this thread's interpreter outside a transaction.
 ///
 /// # Errors
 /// There is not enough memory for an interpreter.

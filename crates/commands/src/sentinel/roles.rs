@@ -56,7 +56,7 @@ impl Roles {
     /// Returns the roles in a node's view; `None` if it knows of no member.
     pub fn of(view: &ClusterView, endpoints: &Endpoints) -> Option<Roles> {
         let mut members: Vec<_> = view.topology.members.iter().collect();
-        // Incarnations are given out in the order of joining.
+        // Incarnation IDs are given out in the order of joining.
         members.sort_by_key(|(_, member)| member.incarnation.0);
         let instances = members.into_iter().map(|(id, member)| Instance {
             id: *id,

@@ -44,7 +44,7 @@ pub fn srem(call: &mut Call<'_, '_>) -> CommandResult {
 fn change_members(call: &mut Call<'_, '_>, removes: bool) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
-    // In a replicated database, members without a change are written too: another replica may differ.
+    // In an eventually consistent database, members without a change are written too: another replica may differ.
     let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let present = set(call)?;
     let mut effects: SmallVec<Effect<'_>, 1> = SmallVec::new();
@@ -133,8 +133,8 @@ pub fn smove(call: &mut Call<'_, '_>) -> CommandResult {
     if is_member && source != destination {
         let effects = [removed(source, member), added(destination, member)];
         call.reserve(&effects, 0)?;
-        // As for `SADD`: in a replicated database, an existing member is written too, since another replica may lack
-        // it.
+        // As for `SADD`: in an eventually consistent database, an existing member is written too, since another replica may
+        // lack it.
         let is_change = !is_there || call.transaction.is_eventually_consistent();
         for effect in &effects[..1 + usize::from(is_change)] {
             call.transaction.apply(database, effect);

@@ -129,7 +129,7 @@ impl Options {
 /// Adds members with their scores to the call's key, or updates existing ones. The reply is that of `ZADD`.
 pub fn add(call: &mut Call<'_, '_>, options: Options, members: &[(f64, &[u8])]) -> CommandResult {
     let (node, key) = (call.node, call.request.arg(1));
-    // In a replicated database, unchanged scores are written too: another replica may have a different one.
+    // In an eventually consistent database, unchanged scores are written too: another replica may have a different one.
     let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let set = sorted_set(call)?;
     let mut packing = Packing::of(set, &node.config.load());

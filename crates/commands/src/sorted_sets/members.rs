@@ -22,7 +22,7 @@ pub fn zrem(call: &mut Call<'_, '_>) -> CommandResult {
     for member in request.iter().skip(2).filter(|member| seen.insert(*member)) {
         let is_here = set.is_some_and(|set| set.score(member).is_some());
         count += i64::from(is_here);
-        // In a replicated database, missing members are deleted too: another replica may have them already.
+        // In an eventually consistent database, missing members are deleted too: another replica may have them already.
         if is_here || is_eventually_consistent {
             effects.push(removed(key, member));
         }

@@ -72,7 +72,7 @@ pub fn xdel(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let key = request.arg(1);
     let loader = call.loader();
-    // In a replicated database, missing entries are deleted too: another replica may have them already.
+    // In an eventually consistent database, missing entries are deleted too: another replica may have them already.
     let is_eventually_consistent = call.transaction.is_eventually_consistent();
     let Some(stream) = stream(call.transaction, call.database, key)? else {
         call.reply.integer(0);

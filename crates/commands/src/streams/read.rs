@@ -241,6 +241,8 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// Returns the request with explicit ids in place of `$`, which means the last id at this moment; `None` if there is no
 /// `$`.
+///
+/// The last entry may not be committed yet. If a failover loses it, the reader skips new entries up to its id.
 fn spelled_out(
     request: Request<'_>,
     reading: &Reading<'_>,

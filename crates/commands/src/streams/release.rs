@@ -138,7 +138,7 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
     let loader = call.loader();
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let release = Release::parse(request)?;
-    // Both `FORCE` and a feed to Redis ask whether the entries exist.
+    // Both `FORCE` and outbound replication to Redis ask whether the entries exist.
     loader.load_ids(stream, release.ids.iter().copied())?;
     let mut released = BTreeMap::new();
     let mut count = 0;

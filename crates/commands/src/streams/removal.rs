@@ -23,7 +23,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// Chooses the entries. `merges` tells whether replicas merge the stream.
+    /// Chooses the entries. `merges` is set in an eventually consistent database.
     pub fn choose(
         whole: &Whole<'_>,
         trim: &Trim,

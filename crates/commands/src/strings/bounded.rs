@@ -209,7 +209,7 @@ fn store(
     let persists = before.is_some() && matches!(options.expiry, Some(Expiry::Remove));
     let at = time.or(before).filter(|_| !persists);
     let effects = match delta {
-        // Where replicas merge, what they add at the same time must add up. The merge determines base and total.
+        // In an eventually consistent database, concurrent increments must add up. The merge determines base and total.
         Some(delta) if call.transaction.is_eventually_consistent() => {
             let (base, total) = (Stamp::ZERO, 0);
             let count = Effect::Count {

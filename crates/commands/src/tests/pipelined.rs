@@ -1,4 +1,4 @@
-//! Neighbours in a pipeline that are executed under one lock.
+//! Write groups: consecutive requests of a pipeline that are executed under one lock.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn with_always_replies_wait_for_all_that_they_have_changed_or_seen() {
 }
 
 #[test]
-fn it_ends_behind_the_neighbour_that_exceeds_the_memory_limit() {
+fn a_write_group_ends_after_the_request_that_exceeds_the_memory_limit() {
     let directory = tempfile::tempdir().unwrap();
     let node = durable_node(directory.path());
     let mut config = (**node.config.load()).clone();

@@ -1,4 +1,4 @@
-//! Transactions in a cluster. The commands with keys travel as one request, which their leader executes as a unit. If they
+//! Transactions in a cluster. The commands with keys travel as one request, which their leader executes atomically. If they
 //! have several leaders, it becomes a distributed transaction.
 //!
 //! The client's node executes the [commands without keys](super::parts). A standalone server divides a transaction in the
@@ -317,7 +317,7 @@ impl<'k> Target<'k> {
         })
     }
 
-    /// Returns the [`UNIT`]; `None` if no keys are concerned.
+    /// Returns the [`UNIT`] command that carries the transaction; `None` if no keys are concerned.
     fn request(self) -> Option<OwnedRequest> {
         let requests = self
             .requests
@@ -334,17 +334,22 @@ impl<'k> Target<'k> {
     }
 }
 
-/// Executes [`UNIT`].
-pub fn unit(
+/// Handles [`UNIT`]: executes the transaction in its [`TransactionRequest`].
+pub fn execute_request(
     mut opening: Opening<'_>,
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Deferred>, CommandError> {
-    let unit = TransactionRequest::decode(request.arg(1)).map_err(|_| MALFORMED)?;
-    let requests: Vec<OwnedRequest> = unit.requests.iter().map(|r| OwnedRequest::new(r)).collect();
+    let transaction = TransactionRequest::decode(request.arg(1)).map_err(|_| MALFORMED)?;
+    let requests: Vec<OwnedRequest> = transaction
+        .requests
+        .iter()
+        .map(|r| OwnedRequest::new(r))
+        .collect();
     let database = opening.session.origin.database;
     let mut watched = Vec::from_iter(
-        unit.watched
+        transaction
+            .watched
             .iter()
             .map(|(key, seen)| (database, *key, Some(*seen))),
     );

@@ -96,7 +96,7 @@ fn run(
 /// A key, and the fingerprint that it must have; `None` if that is unknown.
 pub type State<'k> = (DatabaseId, &'k [u8], Option<u64>);
 
-/// Executes commands as one unit, unless a watched key has a different fingerprint. In a cluster, the partition of the key
+/// Executes commands as one transaction, unless a watched key has a different fingerprint. In a cluster, the partition of the key
 /// that it was `routed_by` records its id.
 pub fn execute_all<'k>(
     mut opening: Opening<'_>,

@@ -32,7 +32,7 @@ fn is_about_agreed(spec: &CommandSpec) -> bool {
     spec.metadata.is_some()
 }
 
-/// Returns whether a command may have to see an earlier one's change of users, libraries or settings. A unit
+/// Returns whether a command may have to see an earlier one's change of users, libraries or settings. A transaction
 /// can't wait for the agreement.
 pub fn may_need_change(queue: &Queue) -> bool {
     let mut specs = queue.commands.iter().map(Queued::spec);

@@ -97,7 +97,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .positions(Keys::FIRST)
         .complexity("That of the transaction's commands"),
     command(coterie_executor::session::multi::UNIT, -2, TRANSACTION)
-        .handler(Handler::Transaction(cluster::unit))
+        .handler(Handler::Transaction(cluster::execute_request))
         .summary("Internal: a transaction that another node sends.")
         .flags(&[Flags::WRITE, Flags::UNLOGGED, Flags::INTERNAL])
         .positions(Keys::Range {

@@ -1,4 +1,7 @@
 //! The feed of eventually consistent databases: the log tells which keys have changed, and the store their values (C10).
+//!
+//! No event reports a delivered write that is lost with its only replica, or the sibling that wins when a database becomes
+//! linearizable. A replica that resumes from the GC watermark can miss that retention was off, and then omits that time's expiries.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +27,7 @@ const SURVIVORS_MAX: usize = 4096;
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Mark {
     /// All changes up to this version were delivered. Any replica can resume from it.
-    horizon: Version,
+    watermark: Version,
     /// The run of the node that served them, which resumes from this offset of its log instead.
     run: u64,
     offset: u64,
@@ -38,9 +41,9 @@ impl Mark {
         }
         let shown = guard.mode();
         guard.show(ConsistencyMode::Eventual);
-        let horizon = guard.gc_watermark();
+        let watermark = guard.gc_watermark();
         guard.show(shown);
-        Mark::at(engine, horizon, engine.log().appended())
+        Mark::at(engine, watermark, engine.log().appended())
     }
 
     /// Returns the mark after a switch of consistency modes, whose record ends at an offset of the own log.
@@ -56,9 +59,9 @@ impl Mark {
         }
     }
 
-    fn at(engine: &Engine, horizon: Version, offset: LogOffset) -> Mark {
+    fn at(engine: &Engine, watermark: Version, offset: LogOffset) -> Mark {
         Mark {
-            horizon,
+            watermark,
             run: run_of(engine),
             offset: offset.to_u64(),
         }
@@ -69,12 +72,12 @@ impl Mark {
     }
 
     pub fn to_bits(self) -> [u64; 3] {
-        [self.horizon.to_bits(), self.run, self.offset]
+        [self.watermark.to_bits(), self.run, self.offset]
     }
 
-    pub fn from_bits([horizon, run, offset]: [u64; 3]) -> Mark {
+    pub fn from_bits([watermark, run, offset]: [u64; 3]) -> Mark {
         Mark {
-            horizon: Version::from_bits(horizon),
+            watermark: Version::from_bits(watermark),
             run,
             offset,
         }
@@ -130,12 +133,12 @@ impl MergedReader {
         let is_kept = |offset: &LogOffset| offset.segment() >= log.oldest().segment();
         for &(partition, mark) in marks.iter().filter(|it| it.1 != Mark::default()) {
             let own = Some(mark.offset()).filter(|it| mark.run == run_of(engine) && is_kept(it));
-            let indexed = || engine.store().lock(partition).merged_after(mark.horizon);
+            let indexed = || engine.store().lock(partition).merged_after(mark.watermark);
             match own.or_else(indexed).unwrap_or(LogOffset::new(1, 0)) {
                 from if is_kept(&from) => {
                     _ = reader
                         .marks
-                        .insert(partition, Mark::at(engine, mark.horizon, from))
+                        .insert(partition, Mark::at(engine, mark.watermark, from))
                 }
                 _ => reader.slice.lost.push(partition),
             }
@@ -211,10 +214,17 @@ impl MergedReader {
         if ends_history(record) {
             return self.lose_before(end);
         }
-        let horizon_of = |id| Some(self.marks.get(&id).filter(|it| it.offset() < end)?.horizon);
+        let watermark_of = |id| {
+            Some(
+                self.marks
+                    .get(&id)
+                    .filter(|it| it.offset() < end)?
+                    .watermark,
+            )
+        };
         // A replica that has moved here lacks the deletions whose tombstones were collected before.
         if Modes::are_copied_by(record)
-            && horizon_of(record.partition).is_some_and(|it| {
+            && watermark_of(record.partition).is_some_and(|it| {
                 !store
                     .lock_eventual(record.partition)
                     .sees_deletions_after(it)
@@ -241,7 +251,9 @@ impl MergedReader {
                 .map_or(0..store.layout().count(), |id| id.0..id.0 + 1)
                 .map(PartitionId)
             {
-                if horizon_of(id).is_some_and(|horizon| has_expired || stamp.version > horizon) {
+                if watermark_of(id)
+                    .is_some_and(|watermark| has_expired || stamp.version > watermark)
+                {
                     self.changed
                         .insert((id, database, effect.key().map(Box::from)), has_expired);
                 }
@@ -312,8 +324,8 @@ impl MergedReader {
             let mark = if now == Mark::default() {
                 self.marks.remove(&partition);
                 now
-            } else if now.horizon > last.horizon || offset.segment() > last.offset().segment() {
-                let mark = Mark::at(engine, now.horizon.max(last.horizon), offset);
+            } else if now.watermark > last.watermark || offset.segment() > last.offset().segment() {
+                let mark = Mark::at(engine, now.watermark.max(last.watermark), offset);
                 self.marks.insert(partition, mark);
                 mark
             } else {

@@ -45,8 +45,8 @@ fn row_of(progress: Progress) -> Row {
         (flags | (u64::from(database.0) << FLAG_BITS), place)
     });
     let (term, end) = progress.position.to_bits();
-    let [horizon, run, offset] = progress.mark.to_bits();
-    [PRESENT | flags, place, term, end, horizon, run, offset]
+    let [watermark, run, offset] = progress.mark.to_bits();
+    [PRESENT | flags, place, term, end, watermark, run, offset]
 }
 
 fn progress_of([flags, place, term, end, mark @ ..]: Row) -> Option<Progress> {

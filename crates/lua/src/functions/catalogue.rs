@@ -43,7 +43,7 @@ pub(super) struct Catalogue(BTreeMap<Vec<u8>, NotedChange>);
 
 impl Catalogue {
     /// Whether a change is later than the known one of the same library.
-    pub fn is_news(&self, change: &Change) -> bool {
+    pub fn is_newer(&self, change: &Change) -> bool {
         let known = self.0.get(&change.name);
         known.is_none_or(|known| known.changed < change.changed)
     }
@@ -55,9 +55,9 @@ impl Catalogue {
     }
 
     /// Merges a change. `library` is the result of loading its code.
-    pub fn take_in(&mut self, change: &Change, library: Option<Library>) {
+    pub fn merge(&mut self, change: &Change, library: Option<Library>) {
         debug_assert_eq!(change.code.is_some(), library.is_some());
-        if self.is_news(change) {
+        if self.is_newer(change) {
             let entry = NotedChange {
                 changed: change.changed,
                 library: library.map(Arc::new),
@@ -183,7 +183,7 @@ mod tests {
             let [one, other] = [changes, shuffled].map(|changes| {
                 let mut catalogue = Catalogue::default();
                 for change in changes {
-                    catalogue.take_in(&change, library(&change));
+                    catalogue.merge(&change, library(&change));
                 }
                 catalogue
             });
@@ -191,9 +191,9 @@ mod tests {
             // A node that receives all changes later ends in the same state.
             let mut late = Catalogue::default();
             for change in one.changes() {
-                prop_assert!(late.is_news(&change));
-                late.take_in(&change, library(&change));
-                prop_assert!(!late.is_news(&change));
+                prop_assert!(late.is_newer(&change));
+                late.merge(&change, library(&change));
+                prop_assert!(!late.is_newer(&change));
             }
             prop_assert_eq!(names(&late), names(&one));
         }
@@ -203,7 +203,7 @@ mod tests {
         fn a_change_stays_where_it_was_made(changes in changes(), name in 0..4u8, deletes in any::<bool>()) {
             let mut catalogue = Catalogue::default();
             for change in changes {
-                catalogue.take_in(&change, library(&change));
+                catalogue.merge(&change, library(&change));
             }
             let mut after = catalogue.libraries();
             let name = vec![b'a' + name];
@@ -217,7 +217,7 @@ mod tests {
             let told = catalogue.note(&after, 0);
             let all: Vec<_> = names(&catalogue).into_iter().map(|(name, _)| name).collect();
             prop_assert_eq!(all, expected);
-            prop_assert!(told.iter().all(|change| !catalogue.is_news(change)));
+            prop_assert!(told.iter().all(|change| !catalogue.is_newer(change)));
         }
     }
 }

@@ -107,14 +107,14 @@ impl Functions {
     }
 
     /// Whether a change from another node is later than the known one of the same library.
-    pub fn is_news(&self, change: &Change) -> bool {
-        self.catalogue.lock().is_news(change)
+    pub fn is_newer(&self, change: &Change) -> bool {
+        self.catalogue.lock().is_newer(change)
     }
 
     /// Merges a change from another node; `library` is the result of loading its code.
-    pub fn take_in(&self, change: &Change, library: Option<Library>) {
+    pub fn merge(&self, change: &Change, library: Option<Library>) {
         let mut catalogue = self.catalogue.lock();
-        catalogue.take_in(change, library);
+        catalogue.merge(change, library);
         self.libraries.store(catalogue.libraries().into());
     }
 

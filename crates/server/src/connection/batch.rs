@@ -30,7 +30,7 @@ pub(super) enum Progress {
     Yield,
     Suspended(Outcome),
     /// The next request, of this many bytes, must move to another thread.
-    Aside(Option<Needs>, usize),
+    Offload(Option<Needs>, usize),
     Close,
 }
 
@@ -141,7 +141,7 @@ impl<S: Stream> Connection<S> {
             Outcome::Replied => return (done, None),
             Outcome::Later(Delay::Offload(needs)) => {
                 commands.add(1);
-                Progress::Aside(needs, bytes())
+                Progress::Offload(needs, bytes())
             }
             // The request stays in the buffer and is scanned again.
             Outcome::Later(delay) => {

@@ -1,4 +1,4 @@
-//! Leaves a connection's replies and its next read to the [rounds](crate::batched_io) of its thread.
+//! Leaves a connection's replies and its next read to the [batched I/O](crate::batched_io) of its thread.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -51,7 +51,7 @@ impl<S: Stream> Connection<S> {
         };
         let origin = &self.session.origin;
         let reader = match self.last_read_bytes <= RECEIVED_BYTES_MAX {
-            true => Reader::Round(origin.database),
+            true => Reader::Batch(origin.database),
             false => Reader::Connection,
         };
         let mut wait = Wait::begin(
@@ -66,14 +66,14 @@ impl<S: Stream> Connection<S> {
             if has_waited && wait.is_over() {
                 return Poll::Ready(());
             }
-            let news = match origin.client.outbox.poll_busy(context) {
+            let polled_outbox = match origin.client.outbox.poll_busy(context) {
                 Poll::Pending if origin.client.is_silent() => Poll::Ready(()),
                 polled => polled,
             };
             if std::mem::replace(&mut has_waited, true) {
-                return news;
+                return polled_outbox;
             }
-            if news.is_ready() {
+            if polled_outbox.is_ready() {
                 context.waker().wake_by_ref();
             }
             Poll::Pending

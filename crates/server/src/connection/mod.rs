@@ -209,7 +209,7 @@ impl<S: Stream> Connection<S> {
             }
             if let Some(stream) = (self.session.handshake.as_mut()).and_then(|it| it.stream.take())
             {
-                return Box::pin(self.feed(stream)).await;
+                return Box::pin(self.serve_replica(stream)).await;
             }
             self.fill().await?;
             if self.stream.socket().is_none() {
@@ -219,7 +219,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// A single request has no pipeline to share its waits for memory with. It lets the thread's other connections read
-    /// theirs first, and their data is prefetched together. Rounds do that for connections without TLS.
+    /// theirs first, and their data is prefetched together. Batched I/O does that for connections without TLS.
     async fn gather(&mut self) {
         let store = self.node.engine.store();
         self.is_single = Window::announce(&self.input, (store, self.session.origin.database));
@@ -268,7 +268,7 @@ impl<S: Stream> Connection<S> {
                     self.resume(query).await?;
                 }
                 Progress::Suspended(outcome) => self.suspend(outcome).await?,
-                Progress::Aside(needs, bytes) => {
+                Progress::Offload(needs, bytes) => {
                     self.flush().await?;
                     Box::pin(self.offload(needs, bytes)).await?;
                     if self.session.close_after_reply {

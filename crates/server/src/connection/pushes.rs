@@ -167,7 +167,7 @@ impl<S: Stream> Connection<S> {
         let (mode_before, pushed) = (mode(&self.session), pushed_by_thread());
         let (_, progress) = self.execute(window, index..index + 1, batch);
         self.segment().is_pinned = was_pinned;
-        if let Some(Progress::Aside(..) | Progress::Suspended(Outcome::Later(_))) = progress {
+        if let Some(Progress::Offload(..) | Progress::Suspended(Outcome::Later(_))) = progress {
             return progress;
         }
         let may_lag = self.may_lag();

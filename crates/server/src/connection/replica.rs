@@ -15,7 +15,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl<S: Stream> Connection<S> {
     /// Sends these bytes until they end, and executes the replica's acknowledgements.
-    pub(super) async fn feed(&mut self, mut stream: mpsc::Receiver<Bytes>) -> Result<(), End> {
+    pub(super) async fn serve_replica(
+        &mut self,
+        mut stream: mpsc::Receiver<Bytes>,
+    ) -> Result<(), End> {
         let (mut looks, mut silent_since) = (interval(LOOK_EVERY), None);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.session.close_after_reply {

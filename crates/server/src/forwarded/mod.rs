@@ -403,7 +403,7 @@ fn admit(node: &Node, forwarded: &mut Forwarded, head: &ExecuteHead) -> CommandR
     forwarded.check_age(node)
 }
 
-/// Sends a request on to the node with an incarnation, and the answer back.
+/// Sends a request on to the node with this incarnation ID, and the answer back.
 fn pass_on(node: &Node, incarnation: u64, body: &[u8], (from, call): (Arc<Inbound>, CallId)) {
     let peer = node
         .replication()

@@ -171,7 +171,8 @@ impl Forwarded {
     fn may_be_overtaken(&self, node: &Node) -> bool {
         let is_on_all = |it: &CommandSpec| it.locks.covers_everything(self.request.request());
         if !self.spec().is_some_and(is_on_all) {
-            // Where replicas merge, this thread may have waited for a lock and missed the silence of the other node.
+            // In an eventually consistent database, this thread may have waited for a lock and missed the silence of the other
+            // node.
             return self.session.request.operation.is_none();
         }
         let origin = (node.replication()).and_then(|it| it.peers.find(self.to.0.node()));

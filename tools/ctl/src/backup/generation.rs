@@ -133,7 +133,7 @@ pub struct Part {
     /// The earliest time that the next change gets.
     #[serde(default)]
     pub floor_ms: u64,
-    /// Whether a replica of merged databases was away.
+    /// Whether a replica of eventually consistent databases was away.
     pub unheard: bool,
     /// Number and checksum of the keys at the end.
     pub keys: u64,

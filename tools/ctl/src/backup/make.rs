@@ -177,7 +177,8 @@ fn is_denied(error: &ClientError) -> bool {
 struct Metadata {
     functions: Vec<u8>,
     indexes: Vec<u8>,
-    /// The error, if `ACL LIST` is turned off or not allowed.
+    /// One node's users, so those that only other nodes' files define are missing. The error, if `ACL LIST` is turned off or
+    /// not allowed.
     users: Result<Vec<u8>, String>,
     policies: Vec<Policy>,
     is_single: bool,

@@ -22,7 +22,7 @@ pub struct Summary {
     bases: usize,
     keys: u64,
     bytes: u64,
-    /// Number of partitions whose merged databases may lack writes.
+    /// Number of partitions whose eventually consistent databases may lack writes.
     pub unheard: usize,
     has_users: bool,
     times: Option<(u64, u64)>,

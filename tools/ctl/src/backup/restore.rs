@@ -18,6 +18,8 @@ use crate::cluster::progress::Progress;
 
 /// Which parts of a generation are restored.
 pub struct Scope {
+    // In an eventually consistent database, a write that reached the leader through anti-entropy is dated at the partition's last
+    // change before that. An earlier time omits it, even if it was acknowledged.
     pub until_ms: Option<u64>,
     /// `None` if the operator has not chosen.
     pub users: Option<Selection>,

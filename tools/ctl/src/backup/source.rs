@@ -175,7 +175,7 @@ impl<'a> Source<'a> {
                 after,
             };
             self.drafts.insert(id, draft);
-            pending.drain(|changes| take_in(&mut self.drafts, changes))?;
+            pending.drain(|changes| append_to_drafts(&mut self.drafts, changes))?;
         } else {
             self.base = Some((spool, pending));
         }
@@ -246,7 +246,7 @@ impl<'a> Source<'a> {
             if let Some((_, pending)) = &mut self.base {
                 pending.add(changes)?;
             }
-            take_in(&mut self.drafts, changes)
+            append_to_drafts(&mut self.drafts, changes)
         })?;
         self.position = next;
         Ok(has_more)
@@ -320,7 +320,10 @@ impl<'a> Source<'a> {
     }
 }
 
-fn take_in(drafts: &mut BTreeMap<u16, Draft>, changes: &[Change<'_>]) -> Result<(), BackupError> {
+fn append_to_drafts(
+    drafts: &mut BTreeMap<u16, Draft>,
+    changes: &[Change<'_>],
+) -> Result<(), BackupError> {
     let mut items: BTreeMap<u16, Vec<u8>> = BTreeMap::new();
     for change in changes {
         let id = change.partition.0;

@@ -79,7 +79,7 @@ pub enum Start {
     Unknown,
 }
 
-/// Ordered changes without a resynchronization between them.
+/// Changes of linearizable databases, without a resynchronization between them.
 struct Span<T> {
     changes: Vec<T>,
     /// The number of changes after which each position is reached.

@@ -95,7 +95,7 @@ fn make_linearizable(engine: &Engine) {
 }
 
 #[test]
-fn consumers_get_merged_values_and_resume_elsewhere_from_the_horizon() {
+fn consumers_get_merged_values_and_resume_elsewhere_from_the_watermark() {
     let directory = tempfile::tempdir().unwrap();
     let (engine, mut mark) = eventual(directory.path());
     receive(&engine, 30, put(b"b", b"new", None));
@@ -144,7 +144,7 @@ fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
             read(
                 &engine,
                 &mut Mark {
-                    horizon: Version::new(ms, 0),
+                    watermark: Version::new(ms, 0),
                     run: 1,
                     offset: 0,
                 },
@@ -200,14 +200,14 @@ fn an_expiry_without_retention_causes_a_reset() {
 }
 
 #[test]
-fn an_expiry_is_delivered_with_a_later_horizon_and_after_an_earlier_one() {
+fn an_expiry_is_delivered_with_a_later_watermark_and_after_an_earlier_one() {
     let with_later = after_expiry(|engine, _| {
         engine.tidy(PARTITION, |it| it.set_gc_watermark(Version::new(70, 0)));
     });
     let after_earlier = after_expiry(|engine, mark| {
         ExpiryCycle::default().step(engine, 100, 70);
         engine.index_positions(vec![PARTITION]);
-        (mark.horizon, mark.run) = (Version::new(50, 0), 1);
+        (mark.watermark, mark.run) = (Version::new(50, 0), 1);
     });
     assert_eq!([with_later, after_earlier], ["c expired"; 2]);
 }

@@ -192,13 +192,13 @@ fn scan(engine: &Engine, scope: &Scope, partition: PartitionId, from: Place) -> 
 
 /// Returns the first later database that may have keys.
 fn next_database(guard: &mut PartitionGuard<'_>, after: DatabaseId) -> Option<DatabaseId> {
-    let in_halves = guard.consistency_modes().filter_map(|mode| {
+    let by_mode = guard.consistency_modes().filter_map(|mode| {
         guard.show(mode);
         guard
             .databases()
             .find(|it| *it > after && guard.keyspace(*it).is_some())
     });
-    in_halves.min()
+    by_mode.min()
 }
 
 /// Takes the first of the named keys that are left.

@@ -1,4 +1,7 @@
 //! Watches: the feed of one database as events, within a user's permissions. `docs/guides/watch.md` describes them.
+//!
+//! A snapshot restarts with a reset if, within a large key, the watch changes its stream, node or leader, its database is flushed
+//! or swapped, or the key's changes take over half of `max-working-memory`.
 
 mod access;
 mod effects;

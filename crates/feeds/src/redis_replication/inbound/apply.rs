@@ -45,7 +45,7 @@ pub fn session(node: &Node) -> Session {
     Session::of(origin)
 }
 
-/// Checks that following would delete nothing.
+/// Checks that starting inbound replication would delete nothing.
 pub async fn check_empty(node: &Arc<Node>) -> Result<(), Trouble> {
     let refuse = |what: &str, way: &str| {
         let text = format!(
@@ -74,7 +74,7 @@ pub async fn check_empty(node: &Arc<Node>) -> Result<(), Trouble> {
     }
 }
 
-/// Checks that all changes have one order. Replicas that merge need the true time, and can't repeat a write safely.
+/// Checks that all databases are linearizable. Eventually consistent ones need the true time, and can't repeat a write safely.
 pub fn check_linearizable(node: &Node) -> Result<(), Trouble> {
     let text = "a database is eventually consistent. Keep strict consistency and majority quorums (COTERIE.POLICY) \
          until after the cutover";
@@ -382,7 +382,7 @@ pub(super) fn known_database(database: u64, databases: u32) -> Result<DatabaseId
     })
 }
 
-/// Asks for a new copy if a master of a Redis Cluster takes in or drops the keys of whole slots.
+/// Asks for a new copy if a master of a Redis Cluster imports or drops the keys of whole slots.
 fn check_slots(request: Request<'_>, master: &Lookout) -> Result<(), Trouble> {
     let is = |index, word: &[u8]| {
         request

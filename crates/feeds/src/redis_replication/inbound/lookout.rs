@@ -234,8 +234,8 @@ impl Lookout {
         }))
     }
 
-    /// Checks that a replication id was not made here. A feed's id begins with that of the cluster, or with that of
-    /// its node if that had no cluster yet.
+    /// Checks that a replication id was not made here. The id of our outbound replication begins with that of the cluster, or
+    /// with that of its node if that had no cluster yet.
     pub(crate) fn check_circle(&self, id: &str) -> Result<(), Trouble> {
         let view = ClusterView::of(&self.node);
         let cluster = Some(view.topology.cluster).filter(|it| it.0 != 0);

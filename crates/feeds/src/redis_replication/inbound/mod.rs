@@ -1,4 +1,4 @@
-//! `REPLICAOF`: a node or a whole cluster follows a Redis, a Valkey or all masters of a Redis Cluster.
+//! Inbound replication (`REPLICAOF`): a node or a whole cluster follows a Redis, a Valkey or all masters of a Redis Cluster.
 //!
 //! One node, the runner, has a link to each master. It applies the copy and the stream as a client would, so routing,
 //! replication and durability are the usual ones. The data's time is held back to the moment of the source that has
@@ -26,7 +26,7 @@ pub mod upkeep;
 pub use plan::open;
 pub use runner::follow;
 
-/// Name of the command by which the runner tells its progress.
-pub const NEWS: &str = "coterie.following";
+/// Name of the command by which the runner reports its progress.
+pub const PROGRESS: &str = "coterie.following";
 /// Name of the command that returns a value with everything that `DUMP` leaves out.
 pub const WHOLE: &str = "coterie.whole";

@@ -1,4 +1,4 @@
-//! Runs the plan on the node that it names: starts the links, begins anew when one must, and ends following.
+//! Runs the plan on the node that it names: starts the links, begins anew when one must, and ends inbound replication.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::plan::{self, OVERTAKEN};
 use super::staged::{self, Staging, Step};
 use super::switch::{Switch, incomplete};
 use super::trouble::{Trouble, Wish, unless_halted};
-use super::upkeep::{TAKEN_OVER_AFTER, own_plan, renew_lease, tell_progress};
+use super::upkeep::{TAKEN_OVER_AFTER, own_plan, renew_lease, report_progress};
 
 /// Pause before the source is tried again.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ pub async fn follow(node: Arc<Node>, check_library: CheckLibrary) {
             }
         }
     };
-    tokio::join!(run, renew_lease(&node), tell_progress(&node));
+    tokio::join!(run, renew_lease(&node), report_progress(&node));
 }
 
 async fn run_plan(node: &Arc<Node>, plan: Plan, check_library: CheckLibrary) {
@@ -174,7 +174,7 @@ impl Round {
         UNDER_WAY.to_owned()
     }
 
-    /// Returns `Ok` once the links and following have ended for the switch.
+    /// Returns `Ok` once the links and inbound replication have ended for the switch.
     async fn run(self: &Arc<Self>, pause: Option<Duration>) -> Result<(), Trouble> {
         if self.is_staged() {
             // The source may be gone, and this file the only whole copy.
@@ -325,7 +325,7 @@ impl Round {
         Ok(())
     }
 
-    /// Ends following without the links. A part of a copy is deleted, as nothing would tell it from a whole one.
+    /// Ends inbound replication without the links. A partial copy is deleted, as nothing would tell it from a complete one.
     async fn end_regardless(&self) -> Result<(), String> {
         match self.stage() {
             None => return Err(OVERTAKEN.to_string()),

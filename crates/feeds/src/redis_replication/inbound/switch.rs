@@ -1,5 +1,5 @@
-//! Decides whether `REPLICAOF NO ONE` may end following: only once each link has applied everything up to an offset
-//! that its master has told after the command came. The links go on meanwhile, so a refusal costs nothing.
+//! Decides whether `REPLICAOF NO ONE` may end inbound replication: only once each link has applied everything up to an offset
+//! that its master has reported after the command came. The links go on meanwhile, so a refusal costs nothing.
 
 use std::time::Duration;
 

@@ -36,17 +36,19 @@ pub(super) fn pack(changes: Vec<Change>) -> Vec<Change> {
         return changes;
     }
     let numbers = Vec::from_iter(changes.iter().map(|it| it.0.to_string()));
-    let (mut unit, mut keys, mut selected) =
+    let (mut transaction, mut keys, mut selected) =
         (TransactionRequest::default(), Vec::new(), changes[0].0);
     for ((database, change), number) in changes.iter().zip(&numbers) {
         if std::mem::replace(&mut selected, *database) != *database {
-            unit.requests.push(vec![b"SELECT", number.as_bytes()]);
+            transaction
+                .requests
+                .push(vec![b"SELECT", number.as_bytes()]);
         }
         let request = change.request();
-        unit.requests.push(request.iter().collect());
+        transaction.requests.push(request.iter().collect());
         keys.extend((table::find(request).into_iter()).flat_map(|it| it.spec.keys.of(request)));
     }
-    let encoded = unit.encode();
+    let encoded = transaction.encode();
     let words = [&[UNIT.as_bytes(), &encoded], &keys[..]].concat();
     vec![(changes[0].0, OwnedRequest::new(&words))]
 }

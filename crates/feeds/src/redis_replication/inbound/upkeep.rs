@@ -1,4 +1,4 @@
-//! Keeps a following cluster together: the runner renews its lease, and tells the other nodes how far it has come.
+//! Coordinates a cluster's inbound replication: the runner renews its lease, and reports its progress to the other nodes.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use coterie_executor::{CommandError, CommandResult, Control, consensus, forward}
 use coterie_protocol::OwnedRequest;
 use tokio::time::{sleep, timeout};
 
-use super::NEWS;
+use super::PROGRESS;
 use super::apply::session;
 
 /// How long the runner may apply changes after the cluster has confirmed its plan.
 const LEASE: Duration = Duration::from_secs(4);
 /// How long a new runner waits: until the lease of the last one is over, and what that one forwarded is too old.
 pub(crate) const TAKEN_OVER_AFTER: Duration = LEASE.saturating_add(Duration::from_millis(1500));
-/// Interval of renewals and of news.
+/// Interval of renewals and of progress reports.
 const EVERY: Duration = Duration::from_millis(200);
 
 /// Waits until there is a plan that this node runs, and returns it.
@@ -52,35 +52,36 @@ pub(crate) async fn renew_lease(node: &Node) {
     }
 }
 
-/// Tells all nodes the progress while this node is the runner.
-pub(crate) async fn tell_progress(node: &Node) {
+/// Reports the progress to all nodes while this node is the runner.
+pub(crate) async fn report_progress(node: &Node) {
     loop {
         own_plan(node).await;
-        tell_now(node).await;
+        report_now(node).await;
         sleep(EVERY).await;
     }
 }
 
-async fn tell_now(node: &Node) {
-    let news = {
+async fn report_now(node: &Node) {
+    let report = {
         let progress = node.inbound.progress.lock();
         let_time_pass(node, &progress);
         serde_json::to_vec(&*progress).unwrap_or_default()
     };
-    let request = OwnedRequest::new(&[NEWS.as_bytes(), &news]);
+    let request = OwnedRequest::new(&[PROGRESS.as_bytes(), &report]);
     for answer in forward::ask_others(node, &session(node), request.request()) {
-        // A node that misses the news gets the next.
+        // A node that misses a report gets the next.
         let _ = timeout(EVERY, answer).await;
     }
 }
 
-/// Takes in the runner's progress.
+/// Handles [`PROGRESS`]: stores the runner's progress.
 pub fn hear(call: &mut Control<'_, '_>) -> CommandResult {
-    let news: Progress = serde_json::from_slice(call.request.arg(1)).map_err(CommandError::err)?;
+    let report: Progress =
+        serde_json::from_slice(call.request.arg(1)).map_err(CommandError::err)?;
     let mut progress = call.node.inbound.progress.lock();
-    if news.turn == progress.turn {
-        let_time_pass(call.node, &news);
-        *progress = news;
+    if report.turn == progress.turn {
+        let_time_pass(call.node, &report);
+        *progress = report;
         progress.told_ns = now_ns();
     }
     call.reply.ok();

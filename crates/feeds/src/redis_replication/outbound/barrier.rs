@@ -65,7 +65,7 @@ async fn wait_for(
     Ok(have)
 }
 
-/// Returns the replicas of a feed that tell how far they are, and can store all keys.
+/// Returns the replicas of a replication stream that acknowledge their offsets, and can store all keys.
 fn acknowledging(feed: Option<&Feed>) -> Vec<Arc<Replica>> {
     let mut replicas = feed.map(Feed::replicas).unwrap_or_default();
     let lacks_keys = |replica: &Replica| {
@@ -82,7 +82,7 @@ fn acknowledging(feed: Option<&Feed>) -> Vec<Arc<Replica>> {
 /// Keeps in `have` how many replicas have the writes, until they are enough.
 async fn count(node: &Arc<Node>, wanted: Wanted, have: &mut usize) -> Result<(), CommandError> {
     let mut changed = node.feeds.acknowledged.subscribe();
-    // The number of a feed, and the offset in it that replicas have to reach.
+    // The number of a replication stream, and the offset in it that replicas have to reach.
     let mut goal: Option<(u64, u64)> = None;
     loop {
         *have = 0;

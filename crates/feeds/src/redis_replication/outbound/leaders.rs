@@ -1,4 +1,4 @@
-//! Brings the requests of a feed to the nodes that lead partitions, and their answers back.
+//! Brings the requests of outbound replication to the nodes that lead partitions, and their answers back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::source::{self, Answer, Ask, SourceError};
 /// The command that carries [`SOURCE`]. Versions without it reply with an error.
 pub const FEED: &str = "coterie.feed";
 
-/// The request of the feed with a number, and the answer or the reason why there is none.
+/// A request with the number of its replication stream, and the answer or the reason why there is none.
 pub static SOURCE: LeaderCall<(u64, Ask), Result<FullAnswer, String>> = LeaderCall {
     endpoint: Endpoint {
         encode_request: encode_ask,
@@ -44,7 +44,7 @@ async fn answer(node: &Arc<Node>, feed: u64, ask: Ask) -> Result<FullAnswer, Sou
     }
 }
 
-/// Sends a request of the feed with a number.
+/// Sends a request for the replication stream with this number.
 pub async fn ask(
     node: &Arc<Node>,
     leader: &Leader,

@@ -82,7 +82,7 @@ pub fn begin(
     bytes
 }
 
-/// Adds a replica that needs a copy to the feed, which may begin with it.
+/// Adds a replica that needs a copy to the replication stream, which may begin with it.
 fn attach(node: &Arc<Node>, replica: &Arc<Replica>) -> Arc<Feed> {
     let (feed, wishes) = node.feeds.attach(node, replica);
     if let Some(wishes) = wishes {
@@ -216,7 +216,7 @@ impl Link {
         }
     }
 
-    /// Has the feed begin a copy. Fails if it has ended, or refuses the copy.
+    /// Has the pump begin a copy. Fails if the replication stream has ended, or the copy is refused.
     async fn begin_copy(&self, copy: CopyPlan) -> Result<Begun, FeedError> {
         let (answer, begun) = oneshot::channel();
         let wish = Wish::Copy(self.replica.clone(), copy, answer);

@@ -1,4 +1,6 @@
-//! A node as the master of Redis replicas: it sends them a snapshot, and then the changes of all leaders. See `crates/feeds/docs/redis-replicas.md`.
+//! Outbound replication: a node sends Redis replicas a snapshot, and then the changes of all leaders.
+//!
+//! The replicas share one replication stream, a `Feed`. See `crates/feeds/docs/redis-replicas.md`.
 
 mod barrier;
 mod copy;
@@ -14,7 +16,7 @@ pub mod source;
 pub use barrier::wait;
 pub use barrier::wait_before_stop;
 
-/// Why a feed or a copy can't go on.
+/// Why the replication stream or a copy can't go on.
 #[derive(Debug, thiserror::Error)]
 pub enum FeedError {
     #[error("{0}")]

@@ -1,4 +1,4 @@
-//! Fills a feed: fetches the committed changes from all leaders, round after round.
+//! Polls all leaders for their committed changes, and appends them to the replication stream.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -39,14 +39,14 @@ struct Pump {
     pinged: Instant,
 }
 
-/// Ends the feed also if its task panics: it must not go on after a gap.
+/// Ends the replication stream also if its task panics: it must not go on after a gap.
 impl Drop for Pump {
     fn drop(&mut self) {
         self.end("the replication task stopped".to_owned());
     }
 }
 
-/// Fills a feed until it ends.
+/// Appends to a replication stream until it ends.
 pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wish>) {
     let mut pump = Pump {
         libraries: node.functions.libraries(),

@@ -224,7 +224,7 @@ fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark
     }
 }
 
-/// The runner flushes the databases that merge by their policy. It misses one that has yet to become linearizable.
+/// The runner flushes the databases whose policy is eventually consistent. It misses one that has yet to become linearizable.
 fn can_drop_keys(call: &Call<'_, '_>) -> bool {
     let flushed = eventual(call.node);
     call.transaction

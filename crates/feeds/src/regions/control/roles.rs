@@ -45,7 +45,7 @@ pub async fn catch_up(node: &Arc<Node>) -> Result<(), ControlError> {
     Ok(reached.map_err(|_| Refusal::Behind)?)
 }
 
-/// Takes in the other side's state, and acts on it.
+/// Records the other side's state, and acts on it.
 pub(super) async fn hear(node: &Arc<Node>, other: &Sender) -> Result<(), ControlError> {
     let (before, step) = (current(node), Step::Hear(other.report.clone()));
     let next = before.after(&step)?;

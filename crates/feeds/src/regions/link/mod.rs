@@ -3,16 +3,16 @@
 //! The standby's [`runner`] connects to any node of the primary, whose [`sender`] answers with the frames of [`wire`].
 //! Neither the sender nor the [`receiver`] knows sockets.
 
-pub mod news;
 pub mod receiver;
 mod restored;
 mod runner;
 pub mod sender;
+pub mod status;
 pub mod wire;
 
-pub use news::reached;
 pub use restored::note_restored;
 pub use runner::run;
+pub use status::reached;
 
 use coterie_base::cluster_version::ClusterVersion;
 use coterie_executor::feeds::region::Region;

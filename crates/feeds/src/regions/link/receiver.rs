@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep_until};
 
 use super::LinkError;
-use super::news::note_progress;
+use super::status::note_progress;
 use super::wire::{Ack, Frame};
 use crate::changes::Batch;
 use crate::redis_replication::inbound::trouble::shown;
@@ -23,7 +23,7 @@ const PROBATION: Duration = Duration::from_secs(3);
 const PACE: Duration = Duration::from_millis(5);
 /// Silence from which barriers wait for the next frame. Each interrupts the transport, whose timeout starts again.
 pub const QUIET: Duration = Duration::from_secs(1);
-/// Number of frames that are taken in before a batch is applied, however little of them is ready.
+/// Number of frames that are received before a batch is applied, however little of them is ready.
 const FRAMES_MAX: usize = 256;
 
 /// A connection to the primary, after the hello.
@@ -95,7 +95,7 @@ pub async fn follow(
 }
 
 impl Receiver<'_> {
-    /// Takes in what has arrived. Without any work, it first waits for a frame or a barrier.
+    /// Accepts the frames that have arrived. Without any work, it first waits for a frame or a barrier.
     async fn take_frames(&mut self, transport: &mut impl Transport) -> Result<(), LinkError> {
         if !self.applier.has_work() {
             let link = &self.node.region_link;

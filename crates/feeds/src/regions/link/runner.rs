@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::receiver::{Transport, follow};
 use super::wire::{Ack, COMMAND, Frame, Hello};
-use super::{LinkError, news, pairing};
+use super::{LinkError, pairing, status};
 use crate::changes::Cursor;
 use crate::redis_replication::inbound::connection::{Connection, Patience};
 use crate::redis_replication::inbound::trouble::shown;
@@ -65,7 +65,7 @@ async fn run_while_leading(node: &Arc<Node>, epoch: u64) {
     tokio::select! {
         biased;
         () = wait_for_lead(node, false) => {}
-        () = news::tell(node) => {}
+        () = status::report(node) => {}
         () = Box::pin(keep_link(node, epoch)) => {}
     }
 }

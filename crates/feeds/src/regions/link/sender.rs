@@ -88,11 +88,11 @@ pub fn begin(
     Ok(output)
 }
 
-/// Takes in an acknowledgement of the link with this barrier.
+/// Handles an acknowledgement of the link with this barrier.
 pub fn acknowledge(node: &Node, barrier: &HeardBarrier, ack: Ack) {
     barrier.hear(ack.barrier);
     if !node.region.is_standby() {
-        super::news::note_progress(node, ack);
+        super::status::note_progress(node, ack);
     }
 }
 

@@ -35,6 +35,8 @@ pub struct Page {
 }
 
 /// Returns the first page of a range, or the one after a cursor. The limit may change between pages.
+///
+/// A cursor works on every node and never expires, but only with the same database, partition key, prefix, bounds and direction.
 pub async fn range(
     caller: &Caller,
     range: Range<'_>,

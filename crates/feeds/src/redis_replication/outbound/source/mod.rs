@@ -1,4 +1,5 @@
-//! A node's part in a feed, its own or another node's: the committed changes and the keys of the partitions that it leads.
+//! A node's part in its own or another node's outbound replication: the committed changes and the keys of the partitions that
+//! it leads.
 
 mod arrays;
 mod read_ahead;
@@ -38,10 +39,10 @@ use walk::Walk;
 const PIECE_BYTES: usize = 512 << 10;
 /// Time that changes have to be committed in.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(10);
-/// A source ends when its feed has not asked for this long.
+/// A source ends when it has had no request for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
-/// A request of a feed.
+/// A request to a source, from the node that serves the replicas.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub enum Ask {
     /// Begins to collect changes.
@@ -110,14 +111,14 @@ impl Drop for Source {
     }
 }
 
-/// The sources of a node, by the numbers of their feeds.
+/// The sources of a node, by the numbers of their replication streams.
 type Sources = Mutex<HashMap<u64, Arc<Source>>, { place::TABLE }>;
 
 fn sources(node: &Node) -> &Sources {
     node.extensions.get()
 }
 
-/// Answers a request of the feed with a number.
+/// Answers a request for the replication stream with this number.
 pub async fn answer(node: Arc<Node>, feed: u64, ask: Ask) -> Result<Answer, SourceError> {
     let source = || {
         let found = sources(&node).lock().get(&feed).cloned();
@@ -162,6 +163,9 @@ pub fn limit_bytes(node: &Node) -> u64 {
 }
 
 /// Returns the size up to which a list or stream on disk is sent in one piece, of which there are several copies on the way.
+///
+/// A change that sends a whole list or stream, such as `RENAME` or lowering an id with `XSETID`, causes a full sync if the cold
+/// part is larger. A version-dependent stream of that size can be exported, but not replicated.
 fn whole_bytes_max(node: &Node) -> usize {
     match node.config.load().maxmemory {
         0 => limit_bytes(node) as usize,
@@ -205,7 +209,7 @@ async fn open(node: Arc<Node>, feed: u64) -> Result<Answer, SourceError> {
     Ok(answer)
 }
 
-/// Ends a source whose feed went down with its node.
+/// Ends a source whose replication stream went down with its node.
 async fn watch(node: Weak<Node>, feed: u64) {
     loop {
         tokio::time::sleep(ABANDONED_AFTER).await;

@@ -120,7 +120,7 @@ impl Walk {
     fn make_piece(&self, node: &Node, may_split: bool) -> Result<Answer, SourceError> {
         let mut rest = self.rest.lock().take().ok_or(Broken::Closed)?;
         if !rest.arrays.fit() {
-            // The feed has not heeded their requirement, and must not get a copy without them.
+            // The node that serves the replica has not heeded their requirement, and must not get a copy without them.
             return Err(Broken::Overflow.into());
         }
         let (mut bytes, mut tally) = (std::mem::take(&mut rest.unsent), Tally::default());

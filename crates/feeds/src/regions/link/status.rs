@@ -14,12 +14,12 @@ use tokio::time::{sleep, timeout};
 use super::wire::Ack;
 use crate::regions::apply::session;
 
-/// The command by which the runner tells its status.
-pub const NEWS: &str = "coterie.linked";
+/// The command by which the runner reports its status.
+pub const STATUS: &str = "coterie.linked";
 /// The command that waits for a barrier. Only the runner answers 1.
 pub const BARRIER: &str = "coterie.reached";
 
-const TELL_EVERY: Duration = Duration::from_millis(200);
+const REPORT_EVERY: Duration = Duration::from_millis(200);
 /// Interval at which a barrier looks for a runner with a link.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
@@ -33,27 +33,27 @@ pub(super) fn note_progress(node: &Node, ack: Ack) {
     });
 }
 
-/// Tells all nodes the status, for as long as it is polled.
-pub(super) async fn tell(node: &Node) {
+/// Reports the status to all nodes, for as long as it is polled.
+pub(super) async fn report(node: &Node) {
     loop {
-        sleep(TELL_EVERY).await;
+        sleep(REPORT_EVERY).await;
         let status = serde_json::to_vec(&node.region_link.status()).unwrap_or_default();
-        let request = OwnedRequest::new(&[NEWS.as_bytes(), &status]);
+        let request = OwnedRequest::new(&[STATUS.as_bytes(), &status]);
         let answers = forward::ask_others(node, &session(node), request.request());
         for answer in answers {
-            // A node that misses the news gets the next.
-            let _ = timeout(TELL_EVERY, answer).await;
+            // A node that misses a report gets the next.
+            let _ = timeout(REPORT_EVERY, answer).await;
         }
     }
 }
 
-/// Handles [`NEWS`].
+/// Handles [`STATUS`].
 pub fn hear(call: &mut Control<'_, '_>) -> CommandResult {
-    let news: LinkStatus =
+    let reported: LinkStatus =
         serde_json::from_slice(call.request.arg(1)).map_err(CommandError::err)?;
     call.node.region_link.update(|status| {
-        if status.pairing == news.pairing {
-            *status = news;
+        if status.pairing == reported.pairing {
+            *status = reported;
         }
     });
     call.reply.ok();
