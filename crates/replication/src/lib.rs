@@ -1,33 +1,18 @@
 //! Brings writes to all replicas of a partition: elections, log shipping, resynchronization and repair.
 //!
-//! It ships effects, and must not know of commands or clients.
-//!
-//! The quorum path: how writes reach replicas, and how reads know that they are not behind.
+//! It ships effects, and must not know of commands or clients. `crates/replication/README.md` explains the design.
 //!
 //! | module | its one job |
 //! | --- | --- |
-//! | `peer`, `peers` | other nodes, and how far each has followed this node's log |
-//! | `barrier` | what replies wait for |
-//! | `waiters` | who waits for it, and how they are woken |
-//! | `copies` | how many replicas have the log, for `WAIT` |
-//! | `routes` | where each partition's requests go |
-//! | `epochs` | which epochs still have requests under way |
-//! | `staleness` | whether this node has fallen behind the topology |
-//! | `hearing`, `silence` | which peers are heard |
-//! | `grace` | how much longer they may take with a large value or a long command |
-//! | `outflow`, `intake` | the two ends of a log stream |
 //! | `tasks` | lists the long-lived tasks |
-//! | `aside` | moves long work off the thread of the links |
-//! | `compression` | compresses copies of data |
-//! | `repair` | replaces damaged values with those of other replicas |
-//! | `consumers` | delays the end of a drain for consumers of the change feed |
-//! | `hot_keys` | keeps the leader's hot values in memory on its followers |
-//! | `used_keys` | tells leaders which keys were read at this follower |
-//! | `batching_delay` | which peers can be sent the log in larger batches |
-//! | `operations` | identities of requests that are executed exactly once |
+//! | `eventual` | eventually consistent databases, whose replicas merge |
 //! | `linearizable` | partitions with a leader |
-//! | `eventual` | databases whose replicas merge instead |
+//! | `streams` | the two ends of a log stream |
+//! | `commit` | what replies wait for, and how they are woken |
+//! | `routes` | where each partition's requests go, and their quorums |
+//! | `peers` | other nodes: whether they are heard, and how far each has followed this node's log |
 //! | `wire` | bodies of frames |
+//! | `offload` | moves long work off the thread of the links |
 //!
 //! This crate is internal, and may change in any version.
 
@@ -129,7 +114,7 @@ pub struct Replication {
     has_durabilities: AtomicBool,
     /// See [`Replication::watch_all`].
     watches_all: AtomicBool,
-    /// Leaders, and how changes that have one order reach replicas.
+    /// Leaders, and how linearizable changes reach replicas.
     pub linearizable: Linearizable,
 }
 
@@ -223,11 +208,11 @@ impl Replication {
         self.operations.begin_life(life_ms);
         // A node without others keeps to its clock: nobody else can have forgotten what was deleted.
         if self.is_clustered() && life_ms > self.clock.now_ms() {
-            // Others may have forgotten what was deleted until then (see `sync::horizon`).
+            // Others may have forgotten what was deleted until then (see `eventual/sync/gc_watermark.rs`).
             let store = self.engine.store();
             for partition in store.ids() {
                 let mut partition = store.lock(partition);
-                // Where changes have one order, the leader decides about time (R14).
+                // In linearizable databases, the leader decides about time (R14).
                 if !partition.merged().is_empty() {
                     partition.show(ConsistencyMode::Eventual);
                     partition.clock().observe(Version::new(life_ms, 0));
@@ -256,14 +241,15 @@ impl Replication {
         if is_renewed || topology.members.len() > 1 && !self.is_clustered() {
             self.engine.store().set_incarnation(member.incarnation);
             self.engine.begin_linearizable(is_back);
-            // Without these records, all copies count as short.
+            // Without these records, all replicas count as having possible log loss.
             self.engine.log().request_sync();
             self.clustered.store(true, Ordering::Release);
-            tracing::info!(incarnation = %member.incarnation, "this node is now part of a multi-node cluster");
+            tracing::info!(actor = %member.incarnation, "this node is now part of a multi-node cluster");
         }
     }
 
-    /// Has the engine know which partitions this node is the first replica of: that decides where replicas merge.
+    /// Has the engine know which partitions this node is the first replica of: that one decides in eventually consistent
+    /// databases.
     fn lead(&self, routes: &Routes) {
         for (partition, route) in routes.partitions() {
             let leads = route.first().is_none_or(|first| first.index == 0);
@@ -386,7 +372,7 @@ impl Replication {
         let epoch = routes.epoch;
         self.lead(&routes);
         self.give_up_moved(&before, &routes);
-        // Nothing of that epoch is taken in before.
+        // No record of that epoch is accepted before this.
         join_partitions(&self.engine, &topology, own);
         let in_force = InForce::new(routes, &self.epochs);
         self.in_force.store(Arc::new(in_force));

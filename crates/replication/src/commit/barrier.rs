@@ -1,8 +1,8 @@
-//! What replies wait for: marks that must have been reached before they may be told (I1).
+//! What replies wait for: a write is acknowledged only after its quorum has logged it (I1).
 //!
-//! A write is one number: the end of its record in the coordinator's log. Every replica tells how far it has
-//! followed that log, so "W of these nodes have it" is a comparison, and because marks only grow, one condition
-//! covers all the writes of a pipeline to the same replicas.
+//! A write is one number: the end of its record in the coordinator's log. Every replica reports how far it has followed that
+//! log, which is its *mark*. So "W of these nodes have it" is a comparison, and because marks only grow, one condition covers
+//! all the writes of a pipeline to the same replicas.
 
 use coterie_disk::wal::{Log, LogOffset};
 use coterie_protocol::PartitionId;
@@ -18,7 +18,7 @@ pub struct Condition {
     pub quorum: Quorum,
     /// Up to where.
     pub offset: LogOffset,
-    /// Partitions in which the changes have one order; none if replicas merge them.
+    /// The partitions of linearizable changes, in which a replica must be in sync to count. Empty for eventually consistent ones.
     pub partitions: Partitions,
 }
 
@@ -98,7 +98,7 @@ impl Barrier {
         self.add_condition(quorum, offset, Partitions::default());
     }
 
-    /// Waits also for a quorum of copies of an ordered partition.
+    /// Waits also for a quorum of in-sync replicas of a linearizable partition.
     pub fn add_linearizable(&mut self, quorum: Quorum, offset: LogOffset, partition: PartitionId) {
         let mut partitions = Partitions::default();
         partitions.add(partition);
@@ -112,7 +112,7 @@ impl Barrier {
         }
     }
 
-    /// Records that are merged and those that have one order reach a peer by different streams, so they share no condition.
+    /// Eventually consistent and linearizable records reach a peer by different streams, so they share no condition.
     fn add_condition(&mut self, quorum: Quorum, offset: LogOffset, partitions: Partitions) {
         let same = |condition: &&mut Condition| {
             condition.quorum == quorum && condition.partitions.is_empty() == partitions.is_empty()

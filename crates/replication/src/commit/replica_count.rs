@@ -1,7 +1,7 @@
 //! Counts the other nodes that have this node's writes, for `WAIT` and `WAITAOF`.
 //!
 //! A peer also acknowledges the part of the log that it is not sent, so its mark tells only of partitions that it
-//! replicates. The partitions that a connection has written are not known, so the one with the fewest copies decides.
+//! replicates. The partitions that a connection has written are not known, so the one with the fewest replicas decides.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl Replication {
     fn other_replicas(&self) -> BTreeSet<NodeSet> {
         let mut sets = BTreeSet::new();
         for (_, route) in self.routes().partitions() {
-            // A replica that is still being filled may have passed the write before it was sent the partition.
+            // A replica that is still receiving its snapshot may have passed the write before it was sent the partition.
             sets.insert(route.full_holders() & !OWN);
         }
         if sets.is_empty() {

@@ -2,7 +2,7 @@
 //!
 //! Nothing is kept for such a replica. When it is back, its stream leaves out what was written before its link came
 //! up, and anti-entropy brings that. An acknowledgement still says "everything up to here", so it says nothing of what
-//! was left out: until [`Peer::skipped`] this peer does not count for writes of those databases, and the stable horizon
+//! was left out: until [`Peer::skipped`] this peer does not count for writes of those databases, and the GC watermark
 //! waits until the two have been compared ([`Peer::has_gap`]).
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn is_without_hints(routes: &Routes, record: &Record<'_>) -> bool {
 
 impl Replication {
     /// Routes under which records may be left out. `None` if there are none, and while a write is under way that was
-    /// routed under other policies: it may count on what it has been promised.
+    /// routed under other policies: it may rely on their hinted handoff.
     fn routes_without_hints(&self) -> Option<Arc<Routes>> {
         let routes = self.routes();
         let may_skip = routes.has_unhinted() && self.epochs.is_drained(routes.epoch);

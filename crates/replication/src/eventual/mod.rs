@@ -1,11 +1,12 @@
-//! Databases whose replicas merge, so that both sides of a network cut go on. No other database needs anything in here.
+//! Eventually consistent databases, whose replicas merge, so that both sides of a network cut go on. No other database needs
+//! anything in here.
 //!
 //! | module | its one job |
 //! | --- | --- |
-//! | `send`, `receive` | the records of a coordinator, sent and taken in |
+//! | `send`, `receive` | the records of a coordinator, sent and applied |
 //! | `hints` | records that a replica is not sent after it was away |
 //! | `read` | digest reads |
-//! | `sync` | anti-entropy, moves, the stable horizon |
+//! | `sync` | anti-entropy, moves, the garbage-collection (GC) watermark |
 
 mod hints;
 mod read;
@@ -33,7 +34,7 @@ const NOTICED_AFTER: Duration = Duration::from_millis(300);
 
 pub(crate) struct Eventual {
     pub receivers: Intakes,
-    /// By partition: since when this node may have missed writes of it, in calls of `set_behind`; 0 for in step.
+    /// By partition: since when this node may have missed writes of it, in calls of `set_behind`; 0 if it is in sync.
     behind: Box<[AtomicU64]>,
     behind_marks: AtomicU64,
     set_behind_at: Mutex<Instant>,

@@ -280,7 +280,7 @@ impl Replication {
             synced |= own.unwrap_or(durability) == Durability::Always;
             let partition = store.lock_eventual(item.partition);
             if !partition.merged().contains(item.database) {
-                // It has one order here by now.
+                // It is linearizable here by now.
                 return Err(wire::Malformed);
             }
             if partition.digest(item.database, item.key) == item.digest {

@@ -1,4 +1,4 @@
-//! Takes in the log streams of other nodes: merges their records, logs them, acknowledges.
+//! Receives the log streams of other nodes: merges their records, logs them, acknowledges.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +19,11 @@ const LEARNT_WITHIN: Duration = Duration::from_secs(1);
 /// Number of queued records that are searched for cold values at once.
 const SEARCHED_RECORDS: usize = 1024;
 
-/// Takes in the records of one node.
+/// The receiving end of one node's stream.
 pub(super) struct Receiver(Source);
 
 impl Intake for Receiver {
-    const HALF: ConsistencyMode = ConsistencyMode::Eventual;
+    const MODE: ConsistencyMode = ConsistencyMode::Eventual;
 
     fn new(source: Source) -> Self {
         Receiver(source)
@@ -49,7 +49,7 @@ impl Intake for Receiver {
         next_window(&self.0.replication.engine, all.take(SEARCHED_RECORDS)).0
     }
 
-    async fn take_in(&mut self, batch: &Message) -> Result<(), Malformed> {
+    async fn accept(&mut self, batch: &Message) -> Result<(), Malformed> {
         let (from, synced, body) = (
             &batch.from,
             batch.service == Service::DurableRecords,
@@ -168,7 +168,7 @@ fn next_window<'a>(
     })
 }
 
-/// Whether records of a partition that were routed under an epoch are taken in.
+/// Whether records of a partition that were routed under an epoch are accepted.
 fn may_take(routes: &Routes, partition: PartitionId, epoch: Epoch) -> Result<(), Refused> {
     if partition.index() >= routes.topology.placements.len() {
         Err(Refused::Malformed)
@@ -179,7 +179,7 @@ fn may_take(routes: &Routes, partition: PartitionId, epoch: Epoch) -> Result<(),
     }
 }
 
-/// Why records are not taken in.
+/// Why records are refused.
 enum Refused {
     /// They were routed under an epoch that is over; this one is in force.
     Fenced(Epoch),

@@ -144,7 +144,7 @@ impl<'a> Stream<'a> {
         }
     }
 
-    /// Waits as long as replicas merge nothing. Returns where the log was then; `None` if they do.
+    /// Waits as long as no database is eventually consistent. Returns where the log was then; `None` if one is.
     async fn rest(&mut self) -> Option<LogOffset> {
         let engine = &self.replication.engine;
         let mut rested = None;

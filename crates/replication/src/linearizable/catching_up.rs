@@ -36,7 +36,7 @@ impl Replication {
         let Some(guard) = self.engine.store().try_lock(partition) else {
             return Lag::Unknown;
         };
-        let (copy, merges) = (
+        let (replica, has_eventual) = (
             guard.replica().cloned().unwrap_or_default(),
             !guard.merged().is_empty(),
         );
@@ -44,14 +44,14 @@ impl Replication {
         // After a restart, a replica is in sync with the term that it knew, however much has happened since.
         let term = self.linearizable.leaders.term(partition);
         let has_stream = |it: NodeId| self.linearizable.caught_up_streams.lock().contains(&it);
-        let follows = copy.is_in_sync()
-            && !copy.may_have_lost_log()
-            && copy.voted_term() == term
+        let follows = replica.is_in_sync()
+            && !replica.may_have_lost_log()
+            && replica.voted_term() == term
             && self
                 .peer_of(term.leader())
                 .is_some_and(|it| has_stream(it.id) && self.linearizable.followers.hears(it.id));
-        match copy.leads() || follows {
-            true if merges && self.is_behind(partition) => Lag::Unreconciled,
+        match replica.leads() || follows {
+            true if has_eventual && self.is_behind(partition) => Lag::Unreconciled,
             true => Lag::CaughtUp,
             false => Lag::Behind,
         }

@@ -1,4 +1,4 @@
-//! Tells whether a copy that this node does not lead has only committed changes (F2).
+//! Tells whether a replica that this node does not lead has only committed changes (F2).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -47,21 +47,21 @@ impl Replication {
         complete_at.load(Ordering::Acquire) == self.engine.store().transitions()
     }
 
-    /// Returns `true` only if a copy is a state that its partition had, and no failover can undo it. Asks no other node.
-    pub fn is_known_committed(&self, partition: PartitionId, copy: &ReplicaState) -> bool {
+    /// Returns `true` only if a replica is in a state that its partition had, and no failover can undo it. Asks no other node.
+    pub fn is_known_committed(&self, partition: PartitionId, replica: &ReplicaState) -> bool {
         coterie_base::test_hooks::inject_bug!(ShowsUncommitted, return true);
         let (leaders, term, end) = (
             &self.linearizable.leaders,
-            copy.position().term,
-            copy.position().end,
+            replica.position().term,
+            replica.position().end,
         );
-        if !copy.standing().is_complete() {
+        if !replica.standing().is_complete() {
             return false;
         } else if term == Term::ZERO {
             return true;
         } else if Some(term.leader()) == self.incarnation() {
             return leaders.was_committed(partition, end)
-                || !copy.leads() && leaders.was_settled(partition, term, end);
+                || !replica.leads() && leaders.was_settled(partition, term, end);
         }
         let Some(leader) = self.peer_of(term.leader()) else {
             return false;
@@ -74,6 +74,6 @@ impl Replication {
             }),
             false => (leader.read_index.latest()).and_then(|it| it.permit(partition)),
         };
-        permit.is_some_and(|it| it.is_committed(copy, self.is_group_complete()))
+        permit.is_some_and(|it| it.is_committed(replica, self.is_group_complete()))
     }
 }

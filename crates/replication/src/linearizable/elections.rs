@@ -1,8 +1,17 @@
-//! Finds a leader for partitions without one.
+//! Elects a leader for partitions without one: the candidate's side of a failover.
 //!
-//! The first live replica takes over, for all partitions of a lost node at once. It first asks what the others have and
-//! whether they would promise, which changes nothing: so a node that has only lost its own link to a leader disturbs nobody.
-//! The replica with the best copy then collects promises, and begins the term.
+//! One campaign covers all partitions of a lost node, and takes these steps:
+//!
+//! 1. `vacant` finds the partitions whose leader is no longer heard. The first live replica of each becomes its candidate.
+//! 2. `campaign` holds a pre-vote ([`Ask::Standing`]): it asks the replicas for their positions, and whether they would vote.
+//!    That changes nothing, so a node that has only lost its own link to a leader disturbs nobody. If another replica is more
+//!    up to date, it is asked to campaign instead ([`Ask::Lead`]).
+//! 3. `collect_votes` asks for votes in a new term ([`Ask::Vote`]). `votes.rs` has the voter's side.
+//! 4. With a majority, `starts.rs` logs the term's start record, and serves clients once a majority has that.
+//! 5. The log stream (`send/`, `follow/`) brings the followers into the term, and resynchronizes those that differ.
+//!
+//! In a handover (`moves.rs`), the leader steps down and sends [`Ask::Lead`] itself. The term that it has given up is called
+//! `released`, and voters need not wait for its lease to expire. In a failover, `released` is zero.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -39,23 +48,23 @@ const NEAR_BEHIND: Duration = Duration::from_millis(100);
 /// How long replicas may take to answer.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 
-/// How long they may take for promises without which no term can begin: all disks may be slow.
+/// How long they may take for votes without which no term can begin: all disks may be slow.
 const SYNCED_WITHIN: Duration = Duration::from_secs(5);
-/// How long other replicas may take to tell what they have, once a majority has.
+/// How long other replicas may take to report their positions, once a majority has.
 const STRAGGLERS_WITHIN: Duration = Duration::from_millis(20);
 
-/// Partitions that another node has asked this one to lead.
+/// This node's state as a candidate and as a voter.
 #[derive(Default)]
 pub(crate) struct Elections {
-    /// Partitions, and the terms that their leaders have given up.
+    /// Partitions that this node was asked to lead, each with its released term.
     advised: Mutex<Vec<(PartitionId, Term)>>,
     wake: Notify,
     /// Where the log was, and where a while before; since when.
     log: Mutex<Option<(Instant, LogOffset, LogOffset)>>,
-    /// The last epoch in which others were told what this node leads.
-    told: AtomicU64,
-    /// Terms that have begun, for the next [`Ask::Leading`].
-    pub untold: Mutex<Vec<(PartitionId, u64, u64)>>,
+    /// The last epoch in which this node announced what it leads.
+    announced_epoch: AtomicU64,
+    /// Terms that have begun, as the entries of the next [`Ask::Leading`].
+    pub unannounced: Mutex<Vec<(PartitionId, u64, u64)>>,
     pub recent_votes: Mutex<HashMap<PartitionId, RecentVotes>>,
     /// The latest term by which a replica has deposed this node. That replica may be too slow to take part in the next election.
     deposed_by: Mutex<HashMap<PartitionId, Term>>,
@@ -70,7 +79,7 @@ impl Elections {
         self.wake.notify_one();
     }
 
-    /// Notes that a replica has deposed this node by a later term, which the next campaign must exceed.
+    /// Notes that a replica has deposed this node by a later term. The next campaign must be for a still later one (R6).
     pub fn note_deposed(&self, partition: PartitionId, by: Term) {
         coterie_base::test_hooks::inject_bug!(ForgetsHigherTerm, return);
         self.deposed_by.lock().insert(partition, by);
@@ -79,17 +88,17 @@ impl Elections {
     /// Returns where the log was a while ago: who has that is not far behind.
     pub(crate) fn log_before(&self, now: LogOffset, in_transit: Duration) -> LogOffset {
         let mut log = self.log.lock();
-        let (since, before, last) = log.unwrap_or((Instant::now(), now, now));
+        let (since, earlier_end, recent_end) = log.unwrap_or((Instant::now(), now, now));
         *log = Some(match since.elapsed() > NEAR_BEHIND + in_transit {
-            true => (Instant::now(), last, now),
-            false => (since, before, last),
+            true => (Instant::now(), recent_end, now),
+            false => (since, earlier_end, recent_end),
         });
-        before
+        earlier_end
     }
 
     /// Returns whether an epoch is new here.
     pub fn is_new(&self, epoch: Epoch) -> bool {
-        self.told.swap(epoch.0, Ordering::AcqRel) != epoch.0
+        self.announced_epoch.swap(epoch.0, Ordering::AcqRel) != epoch.0
     }
 
     /// Has it looked at once whether a partition has no leader.
@@ -104,8 +113,8 @@ pub async fn run(replication: Arc<Replication>) {
     let mut often = clock::ticks(LOOK_EVERY);
     let mut seldom = replication.transport.activity().ticks(CALM_LOOK_EVERY);
     let mut looks_left = CALM_AFTER;
-    let mut apart = OutOfSync::new();
-    let mut given = BTreeMap::new();
+    let mut out_of_sync = OutOfSync::new();
+    let mut handed_over = BTreeMap::new();
     loop {
         tokio::select! {
             biased;
@@ -113,27 +122,32 @@ pub async fn run(replication: Arc<Replication>) {
             _ = often.tick(), if looks_left > 0 => looks_left -= 1,
             _ = seldom.tick(), if looks_left == 0 => {}
         }
-        apart.look(&replication);
+        out_of_sync.look(&replication);
         replication.hand_over().await;
         replication.review_lacking();
         replication.note_leaderless();
         let advised = std::mem::take(&mut *replication.linearizable.elections.advised.lock());
-        let (released, others): (Vec<_>, Vec<_>) = advised
+        let (handovers, failovers): (Vec<_>, Vec<_>) = advised
             .into_iter()
-            .partition(|(_, term)| *term > Term::ZERO);
+            .partition(|(_, released)| *released > Term::ZERO);
         // Tried until a later term begins: others refuse this node while it is an epoch behind.
-        given.extend(
-            released
+        handed_over.extend(
+            handovers
                 .into_iter()
-                .map(|(id, term)| (id, (term, Instant::now()))),
+                .map(|(partition, released)| (partition, (released, Instant::now()))),
         );
         let leaders = &replication.linearizable.leaders;
-        given.retain(|id, (term, at)| {
-            leaders.term(*id) <= *term && at.elapsed() < replication.taken_within()
+        handed_over.retain(|partition, (released, asked_at)| {
+            leaders.term(*partition) <= *released && asked_at.elapsed() < replication.taken_within()
         });
         // Nobody has to be waited for where the leader has given up.
         replication
-            .campaign(given.iter().map(|(id, (term, _))| (*id, *term)).collect())
+            .campaign(
+                handed_over
+                    .iter()
+                    .map(|(partition, (released, _))| (*partition, *released))
+                    .collect(),
+            )
             .await;
         let vacant = replication.vacant().into_iter();
         if vacant.len() > 0 {
@@ -141,7 +155,7 @@ pub async fn run(replication: Arc<Replication>) {
         }
         let vacant = vacant.map(|partition| (partition, Term::ZERO));
         replication
-            .campaign(others.into_iter().chain(vacant).collect())
+            .campaign(failovers.into_iter().chain(vacant).collect())
             .await;
     }
 }
@@ -150,22 +164,23 @@ pub async fn run(replication: Arc<Replication>) {
 pub(crate) fn vacancies(partitions: &[(PartitionId, Term)]) -> Vec<Vacancy> {
     let partitions = partitions.iter();
     partitions
-        .map(|(id, released)| (*id, released.to_bits()))
+        .map(|(partition, released)| (*partition, released.to_bits()))
         .collect()
 }
 
-/// Answers of replicas, by partition.
+/// The answers to a pre-vote or vote, by partition: each voter's bit, and its claim.
 pub(crate) type Claims = HashMap<PartitionId, Vec<(NodeSet, Claim)>>;
 
-fn own_position(told: &[(NodeSet, Claim)]) -> Position {
-    let own = told.iter().find(|(node, _)| *node == OWN);
+fn own_position(answers: &[(NodeSet, Claim)]) -> Position {
+    let own = answers.iter().find(|(node, _)| *node == OWN);
     own.map_or(Position::ZERO, |(_, claim)| claim.standing().position)
 }
 
-/// Returns where the copies end that lack changes which this node has of the same term, in order.
-fn behind(told: &[(NodeSet, Claim)]) -> Vec<LogOffset> {
-    let own = own_position(told);
-    let others = told.iter().map(|(_, claim)| claim.standing());
+/// Returns the log ends of the voters that are behind this node within the same term, in ascending order. The start record
+/// carries the recent changes that they lack (R4).
+fn behind(answers: &[(NodeSet, Claim)]) -> Vec<LogOffset> {
+    let own = own_position(answers);
+    let others = answers.iter().map(|(_, claim)| claim.standing());
     let others = others.filter(|it| it.snapshot_transfer.is_none() && it.position.term == own.term);
     let ends = others.map(|it| it.position.end);
     let mut ends: Vec<LogOffset> = ends.filter(|end| *end < own.end).collect();
@@ -183,7 +198,7 @@ impl Peer {
 
 impl Replication {
     /// Returns the members that may know of records which this node has lost with a return to a snapshot. Until one has been asked,
-    /// this node neither votes for it nor asks for its vote (R11).
+    /// this node neither votes for it nor asks for its vote: a replica with possible log loss must not count as intact (R11).
     pub fn unconsulted(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.linearizable.elections.unconsulted.lock()
     }
@@ -195,7 +210,7 @@ impl Replication {
         let is_group = self.knows_group();
         let deciding = routes
             .partitions()
-            .take_while(|(id, _)| !is_group || *id == FIRST);
+            .take_while(|(partition, _)| !is_group || *partition == FIRST);
         for (partition, route) in deciding {
             if route.sets().all() & OWN == 0 {
                 continue;
@@ -230,7 +245,8 @@ impl Replication {
         vacant
     }
 
-    /// Tries to lead partitions, or to have the replica with the best copy do so.
+    /// Holds a pre-vote for partitions, each given with its released term. Then it asks for votes where this node is the most
+    /// up to date of a majority, and elsewhere asks the more up-to-date replica to lead (R3).
     async fn campaign(self: &Arc<Self>, mut vacant: Vec<(PartitionId, Term)>) {
         vacant.sort_unstable();
         vacant.dedup_by_key(|(partition, _)| *partition);
@@ -256,6 +272,7 @@ impl Replication {
         self.ask_all(&partitions, &ask, &mut claims).await;
         let group = self.group_choice(&claims);
         if group.is_some() && !is_for_all {
+            // A group is elected for all partitions or none (G2).
             let all = self.engine.store().ids().map(|id| (id, Term::ZERO));
             // For the next look: waking it would make a busy loop of an election that can't succeed.
             return self.linearizable.elections.advised.lock().extend(all);
@@ -286,8 +303,10 @@ impl Replication {
         if terms.len() == routes.topology.placements.len()
             && (group.is_some() || routes.wants_group())
         {
-            let voted_term = terms.iter().map(|(id, ..)| self.last_vote(*id, &claims));
-            let common = voted_term.max().unwrap_or(Term::ZERO).next_grouped(own);
+            let last_votes = terms
+                .iter()
+                .map(|(partition, ..)| self.last_vote(*partition, &claims));
+            let common = last_votes.max().unwrap_or(Term::ZERO).next_grouped(own);
             terms.iter_mut().for_each(|(_, term, _)| *term = common);
         }
         if !terms.is_empty() {
@@ -297,7 +316,7 @@ impl Replication {
 
     /// Returns the latest term that a replica has voted in. The answers may leave out those of this node.
     fn last_vote(&self, partition: PartitionId, claims: &Claims) -> Term {
-        let told = claims[&partition]
+        let voted_terms = claims[&partition]
             .iter()
             .map(|(_, claim)| claim.voted_term());
         let deposed_by = self
@@ -307,37 +326,42 @@ impl Replication {
             .lock()
             .get(&partition)
             .copied();
-        (told.chain(deposed_by)).fold(self.engine.store().voted_term(partition).0, Term::max)
+        let (own_vote, _leads) = self.engine.store().voted_term(partition);
+        (voted_terms.chain(deposed_by)).fold(own_vote, Term::max)
     }
 
-    /// Collects promises for terms, and begins those that a majority has promised. `earlier` has what replicas told before.
+    /// Collects votes, and begins the terms in which this node has a majority and is the most up to date of it (R3). `terms`
+    /// has each partition with its new term and its released one. `pre_votes` has the answers to the pre-vote.
     async fn collect_votes(
         self: &Arc<Self>,
         terms: &[(PartitionId, Term, Term)],
-        mut earlier: Claims,
+        mut pre_votes: Claims,
     ) {
         tracing::debug!(count = terms.len(), "requesting votes for partitions");
         let mut synced = LogOffset::ZERO;
         let mut claims = Claims::new();
         for &(partition, term, released) in terms {
-            if let Some((claim, end)) = self.vote_for(partition, term, released) {
+            if let Some((claim, vote_end)) = self.vote_for(partition, term, released) {
                 claims.insert(partition, vec![(OWN, claim)]);
-                synced = synced.max(end);
+                synced = synced.max(vote_end);
             }
         }
-        // Others must not promise what this node does not.
+        // Others are asked only for the terms in which this node has voted for itself.
         let terms: Vec<_> = (terms.iter().copied())
             .filter(|(partition, ..)| claims.contains_key(partition))
             .collect();
-        let partitions: Vec<PartitionId> = terms.iter().map(|(id, ..)| *id).collect();
+        let partitions: Vec<PartitionId> = terms.iter().map(|(partition, ..)| *partition).collect();
         let ask = Ask::Vote {
             epoch: self.routes().epoch,
             terms: terms
                 .iter()
-                .map(|(id, term, released)| ((*id, released.to_bits()), term.to_bits()))
+                .map(|(partition, term, released)| {
+                    ((*partition, released.to_bits()), term.to_bits())
+                })
                 .collect(),
         };
         let log = self.engine.log().clone();
+        // A vote counts only once it is durable (R2). This node syncs its own while it waits for the others.
         tokio::join!(
             self.ask_all(&partitions, &ask, &mut claims),
             log.wait_until_synced(synced)
@@ -346,14 +370,14 @@ impl Replication {
         let mut won = Vec::new();
         for (partition, term, released) in terms {
             let choice = group.unwrap_or_else(|| self.partition_choice(partition, &claims));
-            let told = claims.entry(partition).or_default();
-            // The start also brings what those replicas lack whose promises are still under way.
-            told.extend(earlier.remove(&partition).unwrap_or_default());
+            let answers = claims.entry(partition).or_default();
+            // The start record also carries what the replicas lack whose votes are still in flight.
+            answers.extend(pre_votes.remove(&partition).unwrap_or_default());
             if let Choice::Best(OWN, _) = choice {
                 let takeover = Takeover {
                     partition,
-                    after: own_position(told),
-                    behind: behind(told),
+                    after: own_position(answers),
+                    behind: behind(answers),
                 };
                 let succession = self.succession(partition, (takeover.after.term, released));
                 won.push((term, (takeover, succession)));
@@ -363,14 +387,17 @@ impl Replication {
         match won.first() {
             Some(&(term, _)) if term.is_grouped() => {
                 if won.len() == self.routes().topology.placements.len() {
-                    self.begin_term(term, won.into_iter().map(|(_, it)| it).collect());
+                    self.begin_term(
+                        term,
+                        won.into_iter().map(|(_, takeover)| takeover).collect(),
+                    );
                 }
             }
-            // The promises have shown a group that the first answers did not.
+            // The votes have shown a group that the pre-vote did not.
             _ if group.is_some() => {}
             _ => won
                 .into_iter()
-                .for_each(|(term, it)| self.begin_term(term, vec![it])),
+                .for_each(|(term, takeover)| self.begin_term(term, vec![takeover])),
         }
     }
 
@@ -392,8 +419,8 @@ impl Replication {
         }
     }
 
-    /// Asks the live replicas of some partitions, and adds what they tell. Those that it would not have lead are only asked where
-    /// the others are not enough: they take long to answer, and may have changes that nobody else has.
+    /// Asks the live replicas of some partitions, and adds their answers. Those that this node would not support as leader are
+    /// only asked where the others are not enough: they take long to answer, and may have changes that nobody else has.
     async fn ask_all(&self, partitions: &[PartitionId], ask: &Ask, claims: &mut Claims) {
         let routes = self.routes();
         let replicas = |id: &PartitionId| routes.route(*id).sets().all();
@@ -404,18 +431,19 @@ impl Replication {
             .skip(1)
             .filter(|peer| !self.unconsulted().contains(&peer.id))
             .filter(|peer| peer.is_live() && partitions.iter().any(|id| holds(peer, id)));
-        let (fit, others): (Vec<_>, Vec<_>) = asked.partition(|peer| {
+        let (supported, unsupported): (Vec<_>, Vec<_>) = asked.partition(|peer| {
             let mut held = partitions.iter().filter(|id| holds(peer, id));
             held.any(|id| self.supports(*id, peer))
         });
-        self.ask_these(&fit, partitions, ask, claims).await;
+        self.ask_these(&supported, partitions, ask, claims).await;
         let open = self.are_open(partitions, claims);
-        if !others.is_empty() && open.contains(&true) {
+        if !unsupported.is_empty() && open.contains(&true) {
             let mut more = Claims::new();
-            self.ask_these(&others, partitions, ask, &mut more).await;
+            self.ask_these(&unsupported, partitions, ask, &mut more)
+                .await;
             for (partition, _) in partitions.iter().zip(open).filter(|(_, is_open)| *is_open) {
-                let told = more.remove(partition).unwrap_or_default();
-                claims.entry(*partition).or_default().extend(told);
+                let answers = more.remove(partition).unwrap_or_default();
+                claims.entry(*partition).or_default().extend(answers);
             }
         }
     }
@@ -431,27 +459,28 @@ impl Replication {
     }
 
     fn partition_choice(&self, partition: PartitionId, claims: &Claims) -> Choice {
-        let (sets, told) = self.ballot(
+        let (sets, standings) = self.ballot(
             self.routes().route(partition).sets(),
             claims.get(&partition),
         );
-        choose(&sets, &told)
+        choose(&sets, &standings)
     }
 
-    /// Returns what the answers for a partition count as.
-    pub(crate) fn ballot(&self, sets: Sets, told: Option<&Vec<(NodeSet, Claim)>>) -> Ballot {
+    /// Returns a partition's replica sets, and the standing with which each voter counts. One with possible log loss counts
+    /// only if the last leader vouches for it, or all replicas have answered (R11).
+    pub(crate) fn ballot(&self, sets: Sets, answers: Option<&Vec<(NodeSet, Claim)>>) -> Ballot {
         let peers = self.peers.load();
-        let votes = told.into_iter().flatten().map(|&(node, claim)| Vote {
+        let votes = answers.into_iter().flatten().map(|&(node, claim)| Vote {
             node,
             incarnation: peers[node.trailing_zeros() as usize].incarnation(),
             voted: claim.voted_term(),
             standing: claim.standing(),
         });
-        let told = vouch(&sets, &Vec::from_iter(votes));
-        (sets, told)
+        let standings = vouch(&sets, &Vec::from_iter(votes));
+        (sets, standings)
     }
 
-    /// Asks peers, and adds what they tell. One with a slow disk holds up no term that the others suffice for.
+    /// Asks peers, and adds their answers. One with a slow disk holds up no term that the others suffice for.
     async fn ask_these(
         &self,
         peers: &[&Arc<Peer>],
@@ -466,9 +495,9 @@ impl Replication {
                 asked.spawn(async move { (peer.bit(), peer.unless_lost(answer).await.flatten()) });
             }
         }
-        let (began, is_promise) = (Instant::now(), matches!(ask, Ask::Vote { .. }));
+        let (began, is_vote) = (Instant::now(), matches!(ask, Ask::Vote { .. }));
         let is_stuck =
-            |claims: &Claims| is_promise && !self.are_open(partitions, claims).contains(&false);
+            |claims: &Claims| is_vote && !self.are_open(partitions, claims).contains(&false);
         let answered_within = ANSWERED_WITHIN + self.transport.round_trips(2);
         let mut deadline = began
             + if is_stuck(claims) {
@@ -477,15 +506,15 @@ impl Replication {
                 answered_within
             };
         while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, asked.join_next()).await {
-            let Ok((bit, Some(Answer::Standings(told)))) = answer else {
+            let Ok((voter, Some(Answer::Standings(answers)))) = answer else {
                 continue;
             };
-            for (partition, claim) in partitions.iter().zip(told) {
+            for (partition, claim) in partitions.iter().zip(answers) {
                 let claims = claims.entry(*partition).or_default();
-                claims.extend(claim.map(|claim| (bit, claim)));
+                claims.extend(claim.map(|claim| (voter, claim)));
             }
             if !self.are_open(partitions, claims).contains(&true) {
-                if is_promise {
+                if is_vote {
                     return;
                 }
                 deadline = deadline

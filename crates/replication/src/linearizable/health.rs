@@ -169,7 +169,7 @@ impl Replication {
     /// Returns whether this node takes a peer for the leader of a partition, or would: it is heard, and it is reliable or
     /// the others can't do without it.
     pub(crate) fn supports(&self, partition: PartitionId, peer: &Peer) -> bool {
-        // Others that have found no leader for a while need it after all: one of their copies may be short.
+        // Others that have found no leader for a while need it after all: one of their replicas may have lost part of its log.
         let grace = || peer.grace() + self.transport.round_trips(6);
         let is_claimed = || (self.linearizable.leaders).is_claimed(partition, grace());
         let is_needed = || !self.can_do_without(partition, peer) || !is_claimed();

@@ -194,8 +194,8 @@ impl Leaders {
         self.place(partition).began_ns.load(Ordering::Acquire)
     }
 
-    /// Returns from where on others need the own log, if this process has ever led. A later offset could lie within a term, of
-    /// which a copy would take in the rest and count as whole.
+    /// Returns from where on others need the own log, if this process has ever led. A later offset could lie within a term, and
+    /// a replica would apply only the rest of that term, yet count as complete.
     pub(crate) fn needed_from(&self) -> Option<LogOffset> {
         self.first_start.get().copied()
     }
@@ -415,7 +415,7 @@ impl Leaders {
         settled.any(|(until_term, until)| *until_term == term && end <= *until)
     }
 
-    /// Waits until there is news of a partition's leader, but not for longer than a limit.
+    /// Waits until a partition's leadership may have changed, but not for longer than a limit.
     pub async fn news_of(&self, partition: PartitionId, limit: Duration) {
         let _ = tokio::time::timeout(limit, self.place(partition).changed.notified()).await;
     }
@@ -452,11 +452,11 @@ mod tests {
             leaders.set_lease(FIRST, term, 10);
         };
         let leased = |term, now| both.map(|id| leaders.has_lease(id, term, now));
-        let apart = Term::ZERO.next(Incarnation(1));
-        lead(apart);
+        let ungrouped = Term::ZERO.next(Incarnation(1));
+        lead(ungrouped);
         assert_eq!(leaders.led_group(), None);
-        assert_eq!(leased(apart, 9), [true, false]);
-        let grouped = apart.next_grouped(Incarnation(1));
+        assert_eq!(leased(ungrouped, 9), [true, false]);
+        let grouped = ungrouped.next_grouped(Incarnation(1));
         lead(grouped);
         assert_eq!(leaders.led_group(), Some(grouped));
         assert_eq!(leased(grouped, 9), [true; 2]);

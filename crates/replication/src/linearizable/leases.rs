@@ -40,7 +40,7 @@ const SELDOM_TICKS: u64 = 5;
 
 /// See the module.
 pub(crate) struct Leases {
-    /// Held while a promise is given, too.
+    /// Held while a vote is cast, too.
     pub lender: Mutex<Lender, { place::TURN }>,
     /// Has leases asked for at once. Only one task asks, so that the later of two requests tells what this node led later.
     pub wanted: Notify,
@@ -371,7 +371,7 @@ impl Replication {
     }
 
     /// Waits until it is sure that this node led a partition in a term when it was called. Returns whether it is. A lease that
-    /// has run out on its long way back will do: its lenders had promised the partition to nobody else until after the call.
+    /// has run out on its long way back will do: its lenders had voted for nobody else in the partition until after the call.
     pub async fn confirm_lease(
         &self,
         partition: PartitionId,

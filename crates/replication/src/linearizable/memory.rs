@@ -31,7 +31,7 @@ impl Replication {
         let is_spared = !policy.volatile_only() && (store.allocated_bytes() as u64) < spared_below;
         self.is_clustered()
             && (policy.evicts() || self.engine.tiering().is_full())
-            // Writes of a database that merges pass no leader, so a node that is cut off would take them without end.
+            // Writes of an eventually consistent database pass no leader, so a node that is cut off would take them without end.
             && !store.has_eventual_databases()
             && (is_spared || !store.ids().any(|id| self.linearizable.leaders.is_ready(id)))
     }

@@ -1,11 +1,11 @@
-//! Ordered partitions on several nodes: who leads, how changes reach the other replicas, and when they are committed.
+//! Linearizable partitions on several nodes: who leads, how changes reach the other replicas, and when they are committed.
 //!
 //! `coterie-consensus` has the rules. Here they meet logs, links and clocks:
 //!
 //! | module | its one job |
 //! | --- | --- |
 //! | `leaders` | who leads each partition, as far as this node knows |
-//! | `votes` | answers candidates and leaders, and gives promises |
+//! | `votes` | answers candidates and leaders, and votes |
 //! | `leases` | asks for leases, gives them, and counts them |
 //! | `lease_limit` | stores how long the leases are that this node gives |
 //! | `health` | which nodes are fit to lead |
@@ -13,25 +13,33 @@
 //! | `prepare` | syncs logs and lets followers catch up ahead of an election |
 //! | `starts` | begins the terms that this node has won |
 //! | `term_ends` | which changes of a former leader the later terms have kept |
+//! | `leaderless` | notes elections that have stalled |
 //! | `changes` | tells the audit log of changes of leader |
 //! | `group` | one leader for all partitions |
-//! | `lacking` | in which partitions a peer does not count |
-//! | `apart` | tells leaders of copies that stay apart |
+//! | `layout` | how far a change of the layout has come |
+//! | `out_of_sync` | reports replicas that stay out of sync to their leaders |
 //! | `memory` | shares eviction among the leaders |
-//! | `modes` | databases that change over between one order and merging |
+//! | `modes` | switches databases between linearizable and eventually consistent |
 //! | `moves` | partitions that get other replicas, and other leaders |
 //! | `batches` | reads what concerns a peer from the own log |
 //! | `parts` | cuts large batches, and joins them |
 //! | `precopy` | copies a large change to followers before it is logged |
-//! | `send` | sends the own log to a peer, and fills copies that differ |
-//! | `resync` | brings copies that differ in sync from the log |
+//! | `send` | sends the own log to a peer, and snapshots to its replicas that need one |
+//! | `resync` | brings replicas that differ in sync from the log |
 //! | `flow_control` | bounds the lag of the slower follower |
-//! | `follow` | takes in the logs of others |
+//! | `follow` | applies the log streams of leaders |
 //! | `read_index` | lets followers answer linearizable reads |
 //! | `early_replies` | answers forwarded writes in the log stream |
-//! | `committed` | whether a copy has only committed changes |
-//! | `catching_up` | whether a copy has caught up, for readiness |
-//! | `wire` | bodies of frames |
+//! | `committed` | whether a replica has only committed changes |
+//! | `catching_up` | whether a replica has caught up, for readiness |
+//! | `operations` | identities of requests that are executed exactly once |
+//! | `repair` | replaces damaged values with those of other replicas |
+//! | `consumers` | delays the end of a drain for consumers of the change feed |
+//! | `hot_keys` | keeps the leader's hot values in memory on its followers |
+//! | `used_keys` | tells leaders which keys were read at this follower |
+//! | `vouch` | finds an offset at which a backup can end |
+//!
+//! To follow a failover, begin with `elections`. To follow a write, begin with `send`.
 
 mod batches;
 pub mod catching_up;
@@ -102,7 +110,7 @@ pub(crate) use follow::Follower;
 use health::Symptoms;
 use leases::Leases;
 
-/// State of a node's ordered partitions, besides their copies.
+/// State of a node's linearizable partitions, besides that of the replicas themselves.
 pub struct Linearizable {
     /// The leader of each partition.
     pub leaders: Leaders,
@@ -302,7 +310,7 @@ impl Replication {
         }
     }
 
-    /// Handles a frame about ordered partitions from a node that connected to this one.
+    /// Handles a frame about linearizable partitions from a node that connected to this one.
     pub(crate) fn received_order(self: &Arc<Self>, from: &Arc<Inbound>, call: CallId, body: &[u8]) {
         if let [resync::wire::QUESTION, question @ ..] = body {
             return resync::answer(self.engine.clone(), from.clone(), call, question);
@@ -335,8 +343,8 @@ impl Replication {
         }
     }
 
-    /// Gives a partition up if this node leads it in an earlier term (R6). Must come before its copy follows the later one:
-    /// from then on, what replicas tell of their copies is ignored, and their acknowledgements prove nothing.
+    /// Gives a partition up if this node leads it in an earlier term (R6). Must come before its replica follows the later one:
+    /// from then on, the statuses that other replicas report are ignored, and their acknowledgements prove nothing.
     fn give_way_to(&self, partition: PartitionId, term: Term) {
         if matches!(self.engine.store().voted_term(partition), (own, true) if own < term) {
             self.give_up(partition, term);
@@ -347,7 +355,7 @@ impl Replication {
     pub(crate) fn give_up(&self, partition: PartitionId, voted_term: Term) {
         let (group, leaders) = (self.group_of(partition), &self.linearizable.leaders);
         let (routes, acknowledged) = (self.routes(), self.acknowledged_in_sync());
-        // Replies on other threads must not take the term for current once the copy has stepped down.
+        // Replies on other threads must not take the term for current once the replica has stepped down.
         for &partition in group.iter().filter(|id| leaders.is_ready(**id)) {
             // Clients that accept stale reads are still shown that much (F2).
             let sets = routes.route(partition).sets();

@@ -1,8 +1,8 @@
-//! Databases that change over between one order and merging, since their policy asks for it.
+//! Switches databases between linearizable and eventually consistent, when their policy asks for it.
 //!
-//! To have one order from now on, the leader first has every replica close the database, and merges what all of them have.
-//! Until each of them is there, the database goes on as before. To merge from now on, a database takes writes again when a
-//! majority has the change: any other leader knows of it then.
+//! To make a database linearizable, the leader first has every replica close it, and merges what all of them have.
+//! Until each of them is there, the database goes on as before. A database that becomes eventually consistent takes writes
+//! again when a majority has the change: any other leader knows of it then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,10 +32,10 @@ const CLOSED_WITHIN: Duration = Duration::from_millis(800);
 const CLOSING_ROUND_TRIPS: u32 = 16;
 /// Pause after replicas could not be brought to the same state.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Pause after databases were not allowed to begin to merge.
+/// Pause after databases were not allowed to become eventually consistent.
 const POSTPONED_FOR: Duration = Duration::from_secs(5);
 
-/// A partition that this node leads in a term, and the databases that replicas are to merge there.
+/// A partition that this node leads in a term, and the databases that are to be eventually consistent there.
 #[derive(Clone)]
 struct Due {
     partition: PartitionId,
@@ -54,7 +54,7 @@ pub async fn run(replication: Arc<Replication>) {
             .await;
         let all = replication.due();
         let mut may_begin = Instant::now() >= postponed_until;
-        if may_begin && !replication.may_merge(&all).await {
+        if may_begin && !replication.may_become_eventual(&all).await {
             (may_begin, postponed_until) = (false, Instant::now() + POSTPONED_FOR);
         }
         // Each direction has its own record, so that neither is refused for what the other lacks.
@@ -63,8 +63,8 @@ pub async fn run(replication: Arc<Replication>) {
             replication.change_over(eventual).await;
         }
         let mut is_done = true;
-        for (holders, due) in replication.steps_to_order(&all) {
-            is_done &= replication.put_in_order(holders, due).await;
+        for (holders, due) in replication.steps_to_linearizable(&all) {
+            is_done &= replication.make_linearizable(holders, due).await;
         }
         if !is_done {
             tokio::time::sleep(RETRY_AFTER).await;
@@ -80,11 +80,11 @@ impl Replication {
         CLOSED_WITHIN + self.transport.round_trips(CLOSING_ROUND_TRIPS)
     }
 
-    /// Returns how a database is kept in a partition: as this node has it, or as its policy says if it has no copy.
+    /// Returns how a database is kept in a partition: as this node has it, or as its policy says if it has no replica.
     pub fn mode_of(&self, partition: PartitionId, database: DatabaseId) -> ConsistencyMode {
         if self.holds(partition) {
             let (mode, is_closed) = self.engine.mode_of(partition, database);
-            // The leader knows first when it has one order.
+            // The leader knows first when it has become linearizable.
             return if is_closed {
                 ConsistencyMode::Linearizable
             } else {
@@ -98,7 +98,7 @@ impl Replication {
         }
     }
 
-    /// Which databases merge has changed here.
+    /// The consistency mode of a database has changed here.
     pub(crate) fn modes_changed(&self) {
         for peer in self.peers.all().iter() {
             peer.notify();
@@ -127,13 +127,14 @@ impl Replication {
         due.filter(|due| !self.has_changed_over(due)).collect()
     }
 
-    /// Returns whether the right databases merge, and all take writes.
+    /// Returns whether the right databases are eventually consistent, and all take writes.
     fn has_changed_over(&self, due: &Due) -> bool {
         let (now, closed) = self.engine.modes_in(due.partition);
         now == due.merged && closed.is_empty()
     }
 
-    /// Returns the changes that open closed databases or, in partitions that have none, let more databases merge.
+    /// Returns the changes that open closed databases or, in partitions that have none, make more databases eventually
+    /// consistent.
     fn steps_to_eventual(&self, all: &[Due], may_begin: bool) -> Vec<Due> {
         let step = |due: &Due| {
             let (now, closed) = self.engine.modes_in(due.partition);
@@ -150,13 +151,13 @@ impl Replication {
         all.iter().filter_map(step).collect()
     }
 
-    /// Returns the changes that give databases one order, by the replicas that have to close them first.
-    fn steps_to_order(&self, all: &[Due]) -> BTreeMap<NodeSet, Vec<Due>> {
+    /// Returns the changes that make databases linearizable, by the replicas that have to close them first.
+    fn steps_to_linearizable(&self, all: &[Due]) -> BTreeMap<NodeSet, Vec<Due>> {
         let (routes, mut steps) = (self.routes(), BTreeMap::<_, Vec<_>>::new());
         for due in all {
             let (now, closed) = self.engine.modes_in(due.partition);
             let ending = now.without(&due.merged);
-            // Closing others would open a database that has begun to merge, before a majority knows of that.
+            // Closing others would open a database that has become eventually consistent, before a majority knows of that.
             if closed.is_empty() && !ending.is_empty() {
                 let holders = routes.route(due.partition).all_holders();
                 let merged = now.without(&ending);
@@ -169,8 +170,8 @@ impl Replication {
         steps
     }
 
-    /// Returns whether databases may begin to merge now, and logs the reason if not.
-    async fn may_merge(&self, all: &[Due]) -> bool {
+    /// Returns whether databases may become eventually consistent now, and logs the reason if not.
+    async fn may_become_eventual(&self, all: &[Due]) -> bool {
         let begins = |due: &&Due| {
             let (now, _) = self.engine.modes_in(due.partition);
             !due.merged.without(&now).is_empty()
@@ -185,7 +186,8 @@ impl Replication {
         self.fits_memory(&due.merged).await
     }
 
-    /// Returns whether the collections of databases that are to merge can be brought into memory, where they have to stay.
+    /// Returns whether the collections of databases that are to become eventually consistent can be brought into memory, where
+    /// they have to stay.
     async fn fits_memory(&self, merged: &Databases) -> bool {
         if self.engine.store().may_have_unmergeable() {
             let (engine, merged) = (self.engine.clone(), merged.clone());
@@ -222,7 +224,8 @@ impl Replication {
         fits
     }
 
-    /// Has databases change over in partitions that this node leads. What begins to merge takes writes once that is committed.
+    /// Has databases change over in partitions that this node leads. One that becomes eventually consistent takes writes once
+    /// that is committed.
     async fn change_over(self: &Arc<Self>, all: Vec<Due>) {
         let replication = self.clone();
         // It walks over all their keys.
@@ -264,8 +267,8 @@ impl Replication {
         }
     }
 
-    /// Has databases that these replicas have merged until now have one order. Returns whether they do.
-    async fn put_in_order(self: &Arc<Self>, holders: NodeSet, all: Vec<Due>) -> bool {
+    /// Makes eventually consistent databases linearizable, in partitions with these replicas. Returns whether that has succeeded.
+    async fn make_linearizable(self: &Arc<Self>, holders: NodeSet, all: Vec<Due>) -> bool {
         let partitions: Vec<PartitionId> = all.iter().map(|due| due.partition).collect();
         let peers = self.peers.all();
         let others = peers.iter().filter(|peer| peer.bit() & holders & !OWN != 0);

@@ -1,8 +1,8 @@
 //! Partitions that get other replicas, or another leader while this one is there.
 //!
-//! New replicas learn first: they follow the leader and are filled, but have no say. When they are in step, both sets decide,
-//! and in the end the new one alone. Each time the leader begins a new term (R12), so that nobody decides with a set that
-//! others know to be over.
+//! New replicas learn first: they follow the leader and receive a snapshot, but have no say. When they are in sync, both sets
+//! decide, and in the end the new one alone. Each time the leader begins a new term (R12), so that nobody decides with a set
+//! that others know to be over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::routes::Route;
 use crate::wire::linearizable::{Ask, Fitness};
 use crate::{Quorum, Replication, Routes};
 
-/// How often it is looked whether a copy is in step.
+/// How often it is looked whether a replica is in sync.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// The next leader must not wait for more bytes than this: clients wait meanwhile.
 const NEAR_BYTES: usize = 4 << 20;
@@ -41,14 +41,14 @@ impl Replication {
         TAKEN_WITHIN + self.transport.round_trips(TAKEOVER_ROUND_TRIPS)
     }
 
-    /// Waits until the own copy of a partition has everything that its leader has.
+    /// Waits until this node's replica of a partition has everything that its leader has.
     pub async fn in_sync(&self, partition: PartitionId) {
         while !self.engine.replica_of(partition).is_in_sync() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Returns whether this node has a copy of a partition, or is to have one.
+    /// Returns whether this node has a replica of a partition, or is to have one.
     pub fn holds(&self, partition: PartitionId) -> bool {
         self.in_force.load().routes.route(partition).all_holders() & OWN != 0
     }
@@ -68,7 +68,7 @@ impl Replication {
         }
     }
 
-    /// Fills the copies of replicas that are new since earlier routes.
+    /// Has the replicas that are new since earlier routes resynchronized.
     pub(crate) fn teach(&self, before: &Routes) {
         let routes = self.routes();
         for (partition, route) in routes.partitions() {
@@ -82,13 +82,13 @@ impl Replication {
                 .iter()
                 .filter(|peer| peer.bit() & new & !OWN != 0)
             {
-                peer.lacks.refill(partition);
+                peer.lacks.resend(partition);
                 peer.notify();
             }
         }
     }
 
-    /// Waits until the replicas of an epoch have committed a start: wherever this node leads, and wherever it has a copy and
+    /// Waits until the replicas of an epoch have committed a start: wherever this node leads, and wherever it has a replica and
     /// two sets decide. Only then may the next epoch do without one of them (R12).
     pub async fn settled_in_sets(&self, epoch: Epoch) {
         let leaders = &self.linearizable.leaders;
@@ -178,7 +178,7 @@ impl Replication {
         leaders.is_ready(partition) && (partition == FIRST || !leaders.term(partition).is_grouped())
     }
 
-    /// Gives partitions to their next leaders. Clients wait for the syncs of the promises, so the logs are synced before:
+    /// Gives partitions to their next leaders. Clients wait for the syncs of the votes, so the logs are synced before:
     /// that leaves little to write.
     async fn release_all(self: &Arc<Self>, given: BTreeMap<NodeSet, Vec<PartitionId>>) {
         for (to, mut partitions) in given {
@@ -234,7 +234,7 @@ impl Replication {
             let (partition, term) = group[0];
             let mut barrier = self.commit_of(partition, end);
             barrier.add_linearizable(Quorum::strict(to, 1), end, partition);
-            // Once another leads, what is acknowledged here need not have been taken in.
+            // Once another leads, what is acknowledged here need not have been applied.
             let is_there = self.waiters.wait(&barrier, deadline).await.is_ok()
                 && group
                     .iter()

@@ -1,4 +1,4 @@
-//! Identities of requests that change an ordered partition. Its leader notes identity and reply in the record of the
+//! Identities of requests that change a linearizable partition. Its leader notes identity and reply in the record of the
 //! change, so a request that is sent again because its reply was lost is executed once (R10).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -296,8 +296,8 @@ impl Operations {
 }
 
 impl Replication {
-    /// Gives a request of this node an identity. `None` if the node has no incarnation yet, or if replicas merge the database:
-    /// they note no requests.
+    /// Gives a request of this node an identity. `None` if the node has no incarnation yet, or if the database is eventually
+    /// consistent: its replicas record no requests.
     pub fn begin_operation(
         &self,
         partition: PartitionId,

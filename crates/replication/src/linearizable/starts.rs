@@ -1,4 +1,4 @@
-//! Begins the terms that this node has won, and tells the other nodes of them.
+//! Begins the terms that this node has won, and announces them to the other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,67 +19,73 @@ use crate::wire::linearizable::Ask;
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 impl Replication {
-    /// Begins to lead one partition, or all of them in a grouped term.
+    /// Begins to lead one partition, or all of them in a grouped term. Logs the start record, with which each term begins (R4),
+    /// and wakes the streams that send it.
     pub(crate) fn begin_term(
         self: &Arc<Self>,
         term: Term,
         won: Vec<(Takeover, Option<Succession>)>,
     ) {
-        let (won, successions): (Vec<_>, Vec<_>) = won.into_iter().unzip();
+        let (takeovers, successions): (Vec<_>, Vec<_>) = won.into_iter().unzip();
         let (leaders, peers) = (&self.linearizable.leaders, self.peers.all());
-        let partitions = || won.iter().map(|it| it.partition);
-        // A later term may have begun while the promises came in. Its leader tells of it only once.
+        let partitions = || takeovers.iter().map(|takeover| takeover.partition);
+        // A later term may have begun while the votes came in. Its leader announces it only once.
         if partitions().any(|id| leaders.term(id) > term) {
             return;
         }
-        let (before, routes) = (self.engine.log().appended(), self.routes());
+        let (before_start, routes) = (self.engine.log().appended(), self.routes());
         // Known before any other node can have the start.
-        partitions().for_each(|id| leaders.begin(id, term, routes.route(id).sets(), before));
+        partitions().for_each(|id| leaders.begin(id, term, routes.route(id).sets(), before_start));
         self.waiters.set_grouped(term.is_grouped());
         for peer in peers.iter() {
             partitions().for_each(|id| peer.lacks.remove(id));
         }
-        let end = match &won[..] {
+        let start_end = match &takeovers[..] {
             [only] => self
                 .engine
                 .lead(only.partition, term, only.after, &only.behind),
             all => self.engine.lead_group(term, all),
         };
-        let Some(end) = end else {
+        let Some(start_end) = start_end else {
             return partitions().for_each(|id| leaders.lost(id));
         };
-        partitions().for_each(|id| leaders.begun(id, end));
+        partitions().for_each(|id| leaders.begun(id, start_end));
         peers.iter().skip(1).for_each(|peer| peer.notify());
         tokio::spawn(
             self.clone()
-                .answer_when_started(term, (won, successions), end),
+                .answer_when_started(term, (takeovers, successions), start_end),
         );
     }
 
-    /// Begins to answer for partitions as soon as a majority has the start of their term (R4).
+    /// Begins to serve partitions. Clients are answered only once a majority has the term's start record (R4).
     async fn answer_when_started(
         self: Arc<Self>,
         term: Term,
-        (won, successions): (Vec<Takeover>, Vec<Option<Succession>>),
-        end: LogOffset,
+        (takeovers, successions): (Vec<Takeover>, Vec<Option<Succession>>),
+        start_end: LogOffset,
     ) {
         let mut barrier = Barrier::default();
-        for it in &won {
-            barrier.add_all(self.commit_of(it.partition, end).conditions());
+        for takeover in &takeovers {
+            barrier.add_all(self.commit_of(takeover.partition, start_end).conditions());
         }
         let leaders = &self.linearizable.leaders;
         let is_led = || {
-            won.iter()
+            takeovers
+                .iter()
                 .all(|it| self.engine.store().voted_term(it.partition) == (term, true))
         };
         while is_led() {
             let deadline = Instant::now() + CHECK_EVERY;
-            // Replicas that follow another leader by now have not taken in what they acknowledge.
+            // Replicas that follow another leader by now have not applied what they acknowledge.
             if self.waiters.wait(&barrier, deadline).await.is_ok() && is_led() {
-                let latest = won.iter().map(|it| it.after).max().unwrap_or_default();
+                let latest = takeovers
+                    .iter()
+                    .map(|it| it.after)
+                    .max()
+                    .unwrap_or_default();
                 for &Takeover {
                     partition, after, ..
-                } in &won
+                } in &takeovers
                 {
                     // In a group, a reply may wait for a change of another partition than its own.
                     let settled = if latest.term.is_grouped() {
@@ -90,35 +96,35 @@ impl Replication {
                     leaders.settle(partition, settled.term, settled.end);
                     leaders.set_ready(partition);
                     let leading = self.leading(partition);
-                    self.linearizable.elections.untold.lock().push(leading);
+                    self.linearizable.elections.unannounced.lock().push(leading);
                 }
                 // A new topology makes another thread give partitions up, and it may have done so just now.
                 if !is_led() {
-                    won.iter().for_each(|it| leaders.lost(it.partition));
+                    takeovers.iter().for_each(|it| leaders.lost(it.partition));
                 }
                 successions
                     .into_iter()
                     .flatten()
                     .for_each(|it| self.note_succession(it));
-                return self.tell_of_starts().await;
+                return self.announce_starts().await;
             }
             // Replicas that a move has left behind never acknowledge the start.
             let has_moved = |it: &Takeover| {
                 !leaders.began_with(it.partition, &self.routes().route(it.partition).sets())
             };
-            if is_led() && won.iter().any(has_moved) {
-                self.give_up(won[0].partition, term);
+            if is_led() && takeovers.iter().any(has_moved) {
+                self.give_up(takeovers[0].partition, term);
                 self.linearizable.look();
             }
         }
     }
 
-    /// Tells all others of the terms that have begun. One acknowledgement usually commits many starts: they share the
+    /// Announces the terms that have begun to all other nodes. One acknowledgement usually commits many starts: they share the
     /// message, and the request for a lease.
-    async fn tell_of_starts(self: &Arc<Self>) {
-        let untold = &self.linearizable.elections.untold;
+    async fn announce_starts(self: &Arc<Self>) {
+        let unannounced = &self.linearizable.elections.unannounced;
         tokio::task::yield_now().await;
-        let terms = std::mem::take(&mut *untold.lock());
+        let terms = std::mem::take(&mut *unannounced.lock());
         if !terms.is_empty() {
             self.linearizable.leases.wanted.notify_one();
             self.tell_all(&Ask::Leading { terms });
@@ -126,7 +132,7 @@ impl Replication {
         self.report_successions();
     }
 
-    /// Returns what to tell of a partition that this node leads.
+    /// Returns the entry of [`Ask::Leading`] for a partition that this node leads: the partition, its term, and the agreed epoch.
     fn leading(&self, partition: PartitionId) -> (PartitionId, u64, u64) {
         let (routes, leaders) = (self.routes(), &self.linearizable.leaders);
         let is_agreed = self.suits_topology(partition);

@@ -1,4 +1,4 @@
-//! Answers the calls of candidates and leaders, and gives promises.
+//! Answers the calls of candidates and leaders: the voter's side of an election. `elections.rs` lists its steps.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use coterie_disk::wal::LogOffset;
 use coterie_protocol::{Epoch, Incarnation, PartitionId};
 
 use crate::Replication;
-use crate::wire::linearizable::{Answer, Ask, Claim, Told, Vacancy};
+use crate::wire::linearizable::{Answer, Ask, Claim, Vacancy, VoteReply};
 
 impl Replication {
     fn exists(&self, partition: PartitionId) -> bool {
@@ -37,8 +37,8 @@ impl Replication {
         })
     }
 
-    /// Returns whether this node would have another one lead a partition. While it hears the leader, it disturbs nobody because a
-    /// candidate does not, unless that leader has given up.
+    /// Returns whether this node would accept a candidate as a partition's leader. While it hears the current leader, it
+    /// refuses other candidates, unless that leader has released its term.
     fn may_lead(&self, partition: PartitionId, to: Incarnation, released: Term) -> bool {
         let term = self.linearizable.leaders.term(partition);
         let is_led = || {
@@ -47,7 +47,7 @@ impl Replication {
                 && term == self.engine.store().voted_term(partition).0
                 && self.is_led_by(partition, term.leader())
         };
-        // A promise would block this thread at the partition's lock. The candidate asks again.
+        // A vote would block this thread at the partition's lock. The candidate asks again.
         let is_held = match self.engine.store().voted_term(partition).0.is_grouped() {
             true => {
                 self.engine.has_any_backlog() || Arc::strong_count(&self.linearizable.replays) > 1
@@ -59,17 +59,17 @@ impl Replication {
         !is_held && peer.is_some_and(|peer| self.supports(partition, &peer)) && !is_led()
     }
 
-    /// Returns what this node would tell with a promise; `None` if it would not give one.
+    /// Answers a pre-vote, and changes nothing. Returns the claim that this node would vote with; `None` if it would refuse.
     pub(crate) fn would_vote(
         &self,
         partition: PartitionId,
         to: Incarnation,
         released: Term,
-    ) -> Told {
+    ) -> VoteReply {
         let own = self
             .incarnation()
             .filter(|_| self.may_lead(partition, to, released))?;
-        let copy = self.engine.replica_of(partition);
+        let replica = self.engine.replica_of(partition);
         let recent = self
             .linearizable
             .elections
@@ -79,16 +79,17 @@ impl Replication {
             .copied();
         let lender = self.linearizable.leases.lender.lock();
         lender
-            .may_vote((partition, &copy), (own, to), released, now_ns())
+            .may_vote((partition, &replica), (own, to), released, now_ns())
             .then(|| {
                 Claim::new(
-                    recent.unwrap_or_default().voted(copy.voted_term(), to),
-                    self.engine.vote_of(partition, copy.standing()),
+                    recent.unwrap_or_default().voted(replica.voted_term(), to),
+                    self.engine.vote_of(partition, replica.standing()),
                 )
             })
     }
 
-    /// Promises a term. Returns what to tell, and the end of the log that must be on the disk before.
+    /// Votes in a term, after which the replica accepts no changes of earlier ones. Returns its claim, and the WAL offset that
+    /// must be synced before that is sent (R2).
     pub(crate) fn vote_for(
         &self,
         partition: PartitionId,
@@ -100,17 +101,18 @@ impl Replication {
             .incarnation()
             .filter(|_| self.may_lead(partition, to, released))?;
         let lender = self.linearizable.leases.lender.lock();
-        let copy = self.engine.replica_of(partition);
-        if !lender.may_vote((partition, &copy), (own, to), released, now_ns()) {
+        let replica = self.engine.replica_of(partition);
+        // A node that has granted a lease votes for no other candidate until that has expired or is released (R9).
+        if !lender.may_vote((partition, &replica), (own, to), released, now_ns()) {
             return None;
         }
         self.linearizable.leaders.claim(partition);
         let recent = &self.linearizable.elections.recent_votes;
-        let Ok((standing, end)) = self.engine.vote_for(partition, term) else {
+        let Ok((standing, vote_end)) = self.engine.vote_for(partition, term) else {
             coterie_base::test_hooks::inject_bug!(HidesLostVote, return None);
             // A candidate syncs its own vote while it asks for others, so a power loss can make it go back to earlier terms.
             // The next answer must name this node's vote for it: counting up never reaches a cluster's first grouped term.
-            if copy.voted_term().leader() == to {
+            if replica.voted_term().leader() == to {
                 recent.lock().remove(&partition);
             }
             return None;
@@ -119,10 +121,10 @@ impl Replication {
             .lock()
             .entry(partition)
             .or_default()
-            .note(copy.voted_term(), term);
+            .note(replica.voted_term(), term);
         Some((
             Claim::new(voted, self.engine.vote_of(partition, standing)),
-            end,
+            vote_end,
         ))
     }
 
@@ -141,18 +143,20 @@ impl Replication {
         };
         match ask {
             Ask::Standing { epoch, partitions } => {
-                let told = partitions.into_iter().map(|(partition, released)| {
-                    let tell = || self.would_vote(partition, asker, Term::from_bits(released));
-                    self.is_up_to_date(partition, epoch).then(tell).flatten()
+                let claims = partitions.into_iter().map(|(partition, released)| {
+                    let pre_vote = || self.would_vote(partition, asker, Term::from_bits(released));
+                    self.is_up_to_date(partition, epoch)
+                        .then(pre_vote)
+                        .flatten()
                 });
-                reply(Answer::Standings(told.collect()));
+                reply(Answer::Standings(claims.collect()));
             }
             Ask::Vote { epoch, terms } => {
-                let (told, end) = self.vote_for_all(asker, epoch, terms);
+                let (claims, votes_end) = self.vote_for_all(asker, epoch, terms);
                 tokio::spawn(async move {
-                    // On the disk before it is told, whatever the durability.
-                    replication.engine.log().wait_until_synced(end).await;
-                    reply(Answer::Standings(told));
+                    // A vote is synced before it is sent, whatever the durability (R2).
+                    replication.engine.log().wait_until_synced(votes_end).await;
+                    reply(Answer::Standings(claims));
                 });
             }
             Ask::Lead { partitions } => {
@@ -162,10 +166,12 @@ impl Replication {
                     .is_stopping
                     .load(Ordering::Acquire)
                 {
-                    let known = partitions.into_iter().filter(|(id, _)| self.exists(*id));
-                    self.linearizable
-                        .elections
-                        .advise(known.map(|(id, term)| (id, Term::from_bits(term))));
+                    let known = partitions
+                        .into_iter()
+                        .filter(|(partition, _)| self.exists(*partition));
+                    self.linearizable.elections.advise(
+                        known.map(|(partition, released)| (partition, Term::from_bits(released))),
+                    );
                 }
                 reply(Answer::Done);
             }
@@ -175,10 +181,13 @@ impl Replication {
                 }
                 reply(Answer::Done);
             }
-            Ask::OutOfSync { copies } => {
+            Ask::OutOfSync { replicas } => {
                 if let Some(peer) = self.peer_of(asker) {
-                    for (partition, term) in copies.into_iter().filter(|(id, _)| self.exists(*id)) {
-                        self.hear_of_apart(&peer, partition, Term::from_bits(term));
+                    for (partition, voted_term) in replicas
+                        .into_iter()
+                        .filter(|(partition, _)| self.exists(*partition))
+                    {
+                        self.handle_out_of_sync(&peer, partition, Term::from_bits(voted_term));
                     }
                 }
                 reply(Answer::Done);
@@ -194,28 +203,29 @@ impl Replication {
         }
     }
 
-    /// Promises terms. Returns what to tell, and the end of the log that must be on the disk before.
+    /// Votes in terms. Returns a claim or refusal for each, and the WAL offset that must be synced before they are sent.
     fn vote_for_all(
         &self,
         to: Incarnation,
         epoch: Epoch,
         terms: Vec<(Vacancy, u64)>,
-    ) -> (Vec<Told>, LogOffset) {
+    ) -> (Vec<VoteReply>, LogOffset) {
         let mut synced = if terms.is_empty() {
             self.engine.log().appended()
         } else {
             LogOffset::ZERO
         };
-        let told = terms.into_iter().map(|((partition, released), term)| {
+        let claims = terms.into_iter().map(|((partition, released), term)| {
             let (term, released) = (Term::from_bits(term), Term::from_bits(released));
             let is_fair = term.leader() == to && self.is_up_to_date(partition, epoch);
-            let (claim, end) = is_fair.then(|| self.vote_for(partition, term, released))??;
-            synced = synced.max(end);
+            let (claim, vote_end) = is_fair.then(|| self.vote_for(partition, term, released))??;
+            synced = synced.max(vote_end);
             Some(claim)
         });
-        (told.collect(), synced)
+        (claims.collect(), synced)
     }
 
+    /// Handles a leader's announcement that its term has begun.
     fn hear_of_leader(
         &self,
         leader: Incarnation,
@@ -223,11 +233,12 @@ impl Replication {
         term: Term,
         epoch: Epoch,
     ) {
-        // The leader may have a later incarnation than this node knows of yet, and tells of its term only once.
+        // The leader may have a later incarnation than this node knows of yet, and announces its term only once.
         if !self.exists(partition) || term.leader() < leader {
             return;
         }
-        // The start of the term may never come, and a copy that leads gives no promises (R6).
+        // A leader steps down when it learns of a higher term (R6). That can't wait for the term's start record, which may
+        // never come: a replica that leads does not vote.
         self.give_way_to(partition, term);
         self.linearizable.leaders.heard(partition, term);
         self.linearizable.leaders.agreed(partition, epoch);

@@ -22,7 +22,7 @@ pub struct Vouched {
     pub end: LogOffset,
     /// Partitions whose state at `end` is committed, and has every write that was acknowledged before the question.
     pub sure: Vec<PartitionId>,
-    /// Partitions with merged databases of which a replica is away. It may be the only one with a write.
+    /// Partitions with eventually consistent databases of which a replica is away. It may be the only one with a write.
     pub unheard: Vec<PartitionId>,
 }
 
@@ -39,9 +39,9 @@ impl Replication {
         let mut positions = Vec::new();
         for &(id, _) in &led {
             // With the whole lock, since a long command may have logged its change before `end`.
-            let copy =
+            let replica =
                 self.with_lock_of(id, move |engine| engine.store().lock(id).replica().cloned());
-            positions.push(copy.await.unwrap_or_default().position());
+            positions.push(replica.await.unwrap_or_default().position());
         }
         let deadline = Instant::now() + CONFIRMED_WITHIN;
         let mut sure = Vec::new();

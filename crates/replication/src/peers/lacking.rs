@@ -1,4 +1,4 @@
-//! Partitions in which a peer's copy is not in step, so that it does not count for their changes (R5).
+//! Partitions in which a peer's replica is out of sync, so that it does not count for their changes (R5).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -54,8 +54,8 @@ pub struct Lacking {
 struct Sets {
     all: BTreeSet<PartitionId>,
     /// Those that are not being sent to it.
-    unfilled: BTreeSet<PartitionId>,
-    last_filled: Option<Delivery>,
+    unsent: BTreeSet<PartitionId>,
+    last_sent: Option<Delivery>,
 }
 
 /// The state of the batch that ends a resynchronization.
@@ -75,7 +75,7 @@ impl Lacking {
         }
     }
 
-    /// The copy of a partition is not in step.
+    /// The replica of a partition is out of sync.
     pub fn insert(&self, partition: PartitionId) {
         // The peer says so for each change that it drops.
         if self.has(partition) {
@@ -83,56 +83,56 @@ impl Lacking {
         }
         self.change(|sets| {
             if sets.all.insert(partition) {
-                sets.unfilled.insert(partition);
+                sets.unsent.insert(partition);
             }
         });
     }
 
-    /// The copy is not in step, and whatever it was sent so far is in vain.
-    pub(crate) fn refill(&self, partition: PartitionId) {
+    /// The replica is out of sync, and whatever it was sent so far is in vain.
+    pub(crate) fn resend(&self, partition: PartitionId) {
         self.change(|sets| {
             sets.all.insert(partition);
-            sets.unfilled.insert(partition);
+            sets.unsent.insert(partition);
         });
     }
 
-    /// The copy is in step, or this node owes it no more.
+    /// The replica is in sync, or this node owes it no more.
     pub fn remove(&self, partition: PartitionId) {
         if self.sets.lock().all.contains(&partition) {
             self.change(|sets| {
                 sets.all.remove(&partition);
-                sets.unfilled.remove(&partition);
+                sets.unsent.remove(&partition);
             });
         }
     }
 
     /// Returns a partition that has to be sent.
     pub fn first(&self) -> Option<PartitionId> {
-        self.sets.lock().unfilled.first().copied()
+        self.sets.lock().unsent.first().copied()
     }
 
     /// Returns all partitions that have to be sent.
-    pub(crate) fn unfilled(&self) -> Vec<PartitionId> {
-        self.sets.lock().unfilled.iter().copied().collect()
+    pub(crate) fn unsent(&self) -> Vec<PartitionId> {
+        self.sets.lock().unsent.iter().copied().collect()
     }
 
     /// The whole partition was sent.
-    pub fn filled(&self, partition: PartitionId) {
+    pub fn note_sent(&self, partition: PartitionId) {
         let mut sets = self.sets.lock();
-        sets.unfilled.remove(&partition);
-        sets.last_filled = Some(Delivery::InFlight);
+        sets.unsent.remove(&partition);
+        sets.last_sent = Some(Delivery::InFlight);
     }
 
     /// The peer has acknowledged all partitions that were sent.
     pub(crate) fn acknowledged(&self) {
-        if let Some(delivery @ Delivery::InFlight) = &mut self.sets.lock().last_filled {
+        if let Some(delivery @ Delivery::InFlight) = &mut self.sets.lock().last_sent {
             *delivery = Delivery::Acknowledged(Instant::now());
         }
     }
 
     /// Returns whether the end of a resynchronization is in flight, or was less than some time ago.
     pub(crate) fn was_in_flight_within(&self, time: Duration) -> bool {
-        match self.sets.lock().last_filled {
+        match self.sets.lock().last_sent {
             Some(Delivery::InFlight) => true,
             Some(Delivery::Acknowledged(at)) => at.elapsed() < time,
             None => false,
@@ -141,7 +141,7 @@ impl Lacking {
 
     /// Sends everything again: earlier parts may not have arrived.
     pub(crate) fn begin_again(&self) {
-        self.change(|sets| (sets.unfilled, sets.last_filled) = (sets.all.clone(), None));
+        self.change(|sets| (sets.unsent, sets.last_sent) = (sets.all.clone(), None));
     }
 
     /// Whether it lacks a partition.
@@ -175,11 +175,11 @@ mod tests {
         let state = || [Duration::ZERO, Duration::MAX].map(|it| lacking.was_in_flight_within(it));
         lacking.acknowledged();
         assert_eq!(state(), [false, false]);
-        lacking.filled(PartitionId(3));
+        lacking.note_sent(PartitionId(3));
         assert_eq!(state(), [true, true]);
         lacking.acknowledged();
         assert_eq!(state(), [false, true]);
-        lacking.filled(PartitionId(3));
+        lacking.note_sent(PartitionId(3));
         lacking.begin_again();
         assert_eq!(state(), [false, false]);
     }
@@ -198,7 +198,7 @@ mod tests {
         lacking.remove(PartitionId(3));
         assert!(lacking.has_any(&of(3)));
         assert_eq!(lacking.first(), Some(PartitionId(259)));
-        lacking.filled(PartitionId(259));
+        lacking.note_sent(PartitionId(259));
         assert_eq!(lacking.first(), None);
         lacking.insert(PartitionId(259));
         assert!(lacking.has_any(&of(259)) && lacking.first().is_none());

@@ -1,4 +1,13 @@
 //! The nodes this one exchanges data with.
+//!
+//! | module | its one job |
+//! | --- | --- |
+//! | `peer`, `progress` | one node, and how far it has followed this node's log |
+//! | `lacking` | in which partitions a peer is out of sync |
+//! | `neighbors` | which peers get lease requests and frequent pings |
+//! | `hearing`, `silence` | which peers are heard |
+//! | `grace` | how much longer they may take with a large value or a long command |
+//! | `staleness` | whether this node has fallen behind the topology |
 
 pub mod grace;
 pub(crate) mod hearing;

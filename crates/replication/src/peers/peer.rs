@@ -61,11 +61,11 @@ pub struct Peer {
     sent: AtomicU64,
     /// Bytes of records that it was sent and has not acknowledged.
     pub(crate) under_way: AtomicUsize,
-    /// How far it has followed changes that have one order.
+    /// How far it has followed linearizable changes.
     pub linearizable: Progress,
-    /// Whether there is nothing that replicas merge, so that nothing else has to be followed.
+    /// Whether no database is eventually consistent, so that nothing else has to be followed.
     rests: AtomicBool,
-    /// Partitions in which it does not count as a copy.
+    /// Partitions in which it is out of sync, and counts for no commit.
     pub lacks: Lacking,
     /// Its lease.
     pub lease: Lease,
@@ -358,7 +358,7 @@ impl Peer {
         self.sent.fetch_max(end.to_u64(), Ordering::AcqRel);
     }
 
-    /// Sets whether there is nothing that replicas merge.
+    /// Sets whether no database is eventually consistent.
     pub(crate) fn set_resting(&self, rests: bool) {
         self.rests.store(rests, Ordering::Release);
     }
@@ -395,7 +395,7 @@ impl Peer {
         self.under_way.store(bytes, Ordering::Relaxed);
     }
 
-    /// It has everything up to here. Returns whether that is news.
+    /// It has everything up to here. Returns whether that is further than before.
     pub fn acknowledge(&self, offset: LogOffset) -> bool {
         let offset = offset.to_u64();
         self.acknowledged.fetch_max(offset, Ordering::AcqRel) < offset

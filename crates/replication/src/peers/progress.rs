@@ -1,4 +1,4 @@
-//! Tracks how far one peer has followed the changes that have one order.
+//! Tracks how far one peer has followed this node's linearizable changes.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use crate::linearizable::early_replies::ReplyQueue;
 use crate::linearizable::precopy::Sent;
 
-/// How far a peer has followed changes that have one order, in this node's log.
+/// How far a peer has followed linearizable changes, in this node's log.
 #[derive(Default)]
 pub struct Progress {
     end: AtomicU64,
@@ -39,7 +39,7 @@ impl Progress {
         LogOffset::from_u64(self.end.load(Ordering::Acquire))
     }
 
-    /// Records that it has everything up to here. Returns whether that is news.
+    /// Records that it has everything up to here. Returns whether that is further than before.
     pub fn acknowledge(&self, offset: LogOffset) -> bool {
         let offset = offset.to_u64();
         self.end.fetch_max(offset, Ordering::AcqRel) < offset

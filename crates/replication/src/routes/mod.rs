@@ -307,13 +307,13 @@ impl Route {
         bits(self.readers(policy)) & OWN != 0
     }
 
-    /// Returns the replicas that decide about an ordered partition. New ones learn first, and have a say when they are
+    /// Returns the replicas that decide about a linearizable partition. New ones learn first, and have a say when they are
     /// complete (R12).
     pub fn sets(&self) -> Sets {
         self.sets.clone()
     }
 
-    /// Returns the quorums that commit a change of an ordered partition (R5).
+    /// Returns the quorums that commit a change of a linearizable partition (R5).
     pub fn majorities(&self) -> &[Quorum] {
         &self.majorities
     }
@@ -385,8 +385,8 @@ impl Route {
         quorum(self.readers(policy), level, terms(policy, chosen))
     }
 
-    /// The replica that coordinates read-modify-writes where replicas merge: the first live one, unless its topology is
-    /// stale. Such a replica lacks the writes of the others.
+    /// The replica that coordinates read-modify-writes in an eventually consistent database: the first live one, unless its
+    /// topology is stale. Such a replica lacks the writes of the others.
     pub fn coordinator(&self, policy: &Policy) -> Option<&Arc<Peer>> {
         let mut readers = self.readers(policy).iter();
         let current = readers.find(|peer| peer.is_live() && !peer.is_stale());

@@ -1,4 +1,4 @@
-//! The receiving end of log streams: a task for each sender, which takes its batches in and acknowledges them.
+//! The receiving end of log streams: a task for each sender, which applies its batches and acknowledges them.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -23,7 +23,7 @@ use crate::commit::barrier::Local;
 use crate::peers::grace::LATE_TOLD_EVERY;
 use crate::wire::{Malformed, Reader};
 
-/// Batches of a peer that wait to be taken in. Its window bounds their bytes; this, their number.
+/// Batches of a peer that wait to be applied. Its window bounds their bytes; this, their number.
 pub(crate) const QUEUED_BATCHES_MAX: usize = 4096;
 /// Batches that wait for one sync at most.
 const TAKEN_AT_ONCE: usize = 256;
@@ -53,7 +53,7 @@ impl Replication {
 
 /// Applies one kind of records.
 pub(crate) trait Intake: Send + 'static {
-    const HALF: ConsistencyMode;
+    const MODE: ConsistencyMode;
 
     fn new(source: Source) -> Self;
 
@@ -63,7 +63,7 @@ pub(crate) trait Intake: Send + 'static {
     fn begin(&mut self, from: NodeId, followed: LogOffset) -> Vec<u8>;
 
     /// Applies and logs a batch, and gives it to [`Source::took`].
-    fn take_in(&mut self, batch: &Message) -> impl Future<Output = Result<(), Malformed>> + Send;
+    fn accept(&mut self, batch: &Message) -> impl Future<Output = Result<(), Malformed>> + Send;
 
     /// Returns cold values that the first of these batches need.
     fn missing_for(&self, batches: &[Message]) -> Missing;
@@ -107,7 +107,7 @@ impl Intakes {
                 (mpsc::channel(QUEUED_BATCHES_MAX), Current::default());
             let source = Source {
                 replication: replication.clone(),
-                mode: I::HALF,
+                mode: I::MODE,
                 current: current.clone(),
                 taken: Vec::new(),
                 deferred: Vec::new(),
@@ -168,7 +168,7 @@ async fn handle<I: Intake>(intake: &mut I, message: &Message) -> Result<(), Malf
             .as_ref()
             .is_some_and(|at| Arc::ptr_eq(at, from));
         return if is_current {
-            intake.take_in(message).await
+            intake.accept(message).await
         } else {
             Ok(())
         };
@@ -177,7 +177,7 @@ async fn handle<I: Intake>(intake: &mut I, message: &Message) -> Result<(), Malf
     let incarnation = Incarnation(Reader::new(&message.body).u16()?);
     source.current.store(Some(from.clone()));
     let engine = &source.replication.engine;
-    let followed = match I::HALF {
+    let followed = match I::MODE {
         ConsistencyMode::Linearizable => engine.followed_up_to(incarnation),
         ConsistencyMode::Eventual => engine.received(ConsistencyMode::Eventual, incarnation),
     };
@@ -185,7 +185,7 @@ async fn handle<I: Intake>(intake: &mut I, message: &Message) -> Result<(), Malf
     Ok(())
 }
 
-/// A batch that is taken in, and not acknowledged yet.
+/// A batch that is applied, and not acknowledged yet.
 pub(crate) struct Taken {
     pub from: Arc<Inbound>,
     pub incarnation: Incarnation,

@@ -1,4 +1,4 @@
-//! Messages between nodes about ordered partitions. No I/O.
+//! Messages between nodes about linearizable partitions. No I/O.
 //!
 //! Calls (`Service::Order`) are in postcard's encoding. The stream (`Service::Changes`) consists of batches; its integers are
 //! little-endian:
@@ -8,18 +8,18 @@
 //! | head | epoch `u64`, incarnation `u16`, offset `u64` up to which the batch brings the receiver, flags `u8` (1 synced, 2 gap, 4 caught up, 8 the answer may be delayed), tag 6, offset `u64` that all nodes have |
 //! | change, tag 0 | end `u64`, version `u64`, partition `u16`, database `u16`, effects as `u32` and bytes |
 //! | start, tag 1 | end `u64`, partition `u16`, body as `u32` and bytes |
-//! | filling begins, tag 2 | partition `u16`, term `u64` |
-//! | piece, tag 3 | partition `u16`, term `u64`, database `u16`, from `u64`, to `u64`, block as `u32` and bytes |
-//! | partial resynchronization, tag 17 | see `resync/wire.rs` |
-//! | read index, tag 18, alone in a batch that gets no acknowledgement | see `read_index/mod.rs` |
-//! | early replies, tag 19, likewise | see `early_replies/mod.rs` |
-//! | filling ends, tag 4 | partition `u16`, term `u64`, end `u64` |
-//! | databases change over, tag 5 | end `u64` (0 for a copy that is filled), version `u64`, partition `u16`, body as `u32` and bytes |
+//! | snapshot transfer begins, tag 2 | partition `u16`, term `u64` |
+//! | snapshot chunk, tag 3 | partition `u16`, term `u64`, database `u16`, from `u64`, to `u64`, block as `u32` and bytes |
+//! | partial resynchronization, tag 17 | see `linearizable/resync/wire.rs` |
+//! | read index, tag 18, alone in a batch that gets no acknowledgement | see `linearizable/read_index/mod.rs` |
+//! | early replies, tag 19, likewise | see `linearizable/early_replies/mod.rs` |
+//! | snapshot transfer ends, tag 4 | partition `u16`, term `u64`, end `u64` |
+//! | consistency modes, tag 5 | end `u64` (0 in a snapshot transfer), version `u64`, partition `u16`, body as `u32` and bytes |
 //!
 //! A change or start of partition 65,535 is one of a group. Its effects or body are sections: see `crates/engine/src/records/sections.rs`.
 //!
-//! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, promised term `u64`,
-//! whether the copy is in step `u8`.
+//! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, voted term `u64`, whether
+//! the replica is in sync `u8`.
 
 use coterie_consensus::{Grant, Position, Standing, Term};
 use coterie_disk::wal::{LogOffset, Record};
@@ -28,37 +28,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::{Malformed, Reader, put_bytes};
 
-/// A partition, and the term that its leader has given up; 0 if it has given up none.
+/// A partition that needs a leader, and its *released* term: the one that its leader has given up in a handover, or else 0.
 pub type Vacancy = (PartitionId, u64);
 
 /// A call about leaders.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Ask {
-    /// "Would you promise to follow me, and what do you have?" Changes nothing.
+    /// The pre-vote: "Would you vote for me, and how up to date are you?" Changes nothing.
     Standing {
         /// Epoch of the asker's replica sets.
         epoch: Epoch,
         /// The partitions.
         partitions: Vec<Vacancy>,
     },
-    /// "Promise me these terms." Without any: "Sync your log, promises will follow."
+    /// "Vote for me in these terms." Without any: "Sync your log, an election will follow."
     Vote {
         /// Epoch of the asker's replica sets.
         epoch: Epoch,
-        /// Partitions and terms.
+        /// The partitions, each with the new term.
         terms: Vec<(Vacancy, u64)>,
     },
-    /// "You have the best copies of these partitions: lead them."
+    /// "Campaign for these partitions": the receiver is more up to date than the candidate, or their leader hands them over.
     Lead {
         /// The partitions.
         partitions: Vec<Vacancy>,
     },
     /// "I lead these partitions."
     Leading {
-        /// Partitions and terms, and the latest epoch whose replicas have committed their starts; 0 if others have.
+        /// For each partition: its term, and the latest epoch whose replicas have committed the start record, or 0 if the term
+        /// does not suit that epoch's topology.
         terms: Vec<(PartitionId, u64, u64)>,
     },
-    /// "Take no more writes of these databases in these partitions: they are to have one order." Answered when all replicas
+    /// "Take no more writes of these databases in these partitions: they are to become linearizable." Answered when all replicas
     /// have what the node has written of them.
     Close {
         /// Epoch of the asker's replica sets.
@@ -66,17 +67,17 @@ pub enum Ask {
         /// Partitions, the terms in which the asker leads them, and the databases as a set.
         databases: Vec<(PartitionId, u64, Vec<u8>)>,
     },
-    /// "My copies of these partitions are not in step."
+    /// "My replicas of these partitions are out of sync."
     OutOfSync {
-        /// Partitions, and the terms that were promised.
-        copies: Vec<(PartitionId, u64)>,
+        /// Partitions, each with the latest term that the sender has voted in.
+        replicas: Vec<(PartitionId, u64)>,
     },
 }
 
-/// Standing of a replica's copy; `None` if it makes no promise.
-pub type Told = Option<Claim>;
+/// A replica's answer to a pre-vote or vote for one partition; `None` if it refuses.
+pub type VoteReply = Option<Claim>;
 
-/// Standing of a replica's copy, as it comes with a promise.
+/// What a voter reports of its replica: its previous vote, and its [`Standing`], by which the most up-to-date one is chosen.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Claim {
     voted_term: u64,
@@ -87,7 +88,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Returns what to tell of a copy.
+    /// Returns the claim of a replica.
     pub fn new(voted_term: Term, standing: Standing) -> Claim {
         Claim {
             voted_term: voted_term.to_bits(),
@@ -98,13 +99,13 @@ impl Claim {
         }
     }
 
-    /// Returns the highest term that the replica had promised when it was asked, perhaps apart from the asker's.
-    /// With a vote, earlier versions tell the new term instead.
+    /// Returns the highest term that the replica had voted in when it was asked, perhaps apart from the asker's.
+    /// With a vote, earlier versions send the new term instead.
     pub fn voted_term(&self) -> Term {
         Term::from_bits(self.voted_term)
     }
 
-    /// Returns the standing of the copy.
+    /// Returns the standing of the replica.
     pub fn standing(&self) -> Standing {
         let end = LogOffset::from_u64(self.end);
         Standing {
@@ -118,7 +119,7 @@ impl Claim {
 /// A message about leases.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Renewal {
-    /// "Do you still follow me in these partitions?" A report on the topology follows it (see `staleness.rs`), and then
+    /// "Do you still follow me in these partitions?" A report on the topology follows it (see `peers/staleness.rs`), and then
     /// whether this is only a heartbeat, and the wanted extension.
     Asked(Grant, Health),
     /// "I do in these." The given extension follows it.
@@ -144,7 +145,7 @@ pub const LEASE: &[u8; 8] = b"\0\0LEASE\0";
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Answer {
     /// To `Standing` and `Vote`: for each partition.
-    Standings(Vec<Told>),
+    Standings(Vec<VoteReply>),
 
     /// To `Close`: whether they are closed.
     Closed(bool),
@@ -177,9 +178,9 @@ pub enum Item<'a> {
         /// See `StartBody`.
         body: &'a [u8],
     },
-    /// The copy of the receiver is filled from here on.
-    Fill(PartitionId, Term),
-    /// Part of the leader's copy.
+    /// A snapshot transfer to the receiver's replica begins, in this term.
+    SnapshotBegin(PartitionId, Term),
+    /// A range of keys from the leader's replica.
     SnapshotChunk {
         /// The partition.
         partition: PartitionId,
@@ -192,11 +193,12 @@ pub enum Item<'a> {
         /// The keys.
         block: &'a [u8],
     },
-    /// The copy of the receiver has everything up to this position.
-    Filled(PartitionId, Position),
-    /// Which databases replicas merge.
+    /// The receiver's replica has everything up to this position. That ends a snapshot transfer. It is also sent when a stream
+    /// has caught up, and ends possible log loss.
+    SnapshotEnd(PartitionId, Position),
+    /// Which databases are eventually consistent.
     Modes {
-        /// Where the change ends in the leader's log; 0 if it is none, but tells of a copy that is filled.
+        /// Where the change ends in the leader's log; 0 if it is no change, but part of a snapshot transfer.
         end: LogOffset,
         /// Its version there.
         version: Version,
@@ -213,9 +215,9 @@ impl Item<'_> {
         match *self {
             Item::Change { partition, .. }
             | Item::Start { partition, .. }
-            | Item::Fill(partition, _)
+            | Item::SnapshotBegin(partition, _)
             | Item::SnapshotChunk { partition, .. }
-            | Item::Filled(partition, _)
+            | Item::SnapshotEnd(partition, _)
             | Item::Modes { partition, .. } => partition,
         }
     }
@@ -235,7 +237,7 @@ pub fn begin_batch(epoch: Epoch, incarnation: Incarnation, out: &mut Vec<u8>) {
     out.extend_from_slice(&[0; 8]);
 }
 
-/// Sets up to where a batch brings the receiver, and what is told of it.
+/// Sets up to where a batch brings the receiver, and its properties.
 pub fn end_batch(end: LogOffset, about: About, out: &mut [u8]) {
     out[10..18].copy_from_slice(&end.to_u64().to_le_bytes());
     out[18] = u8::from(about.synced) | u8::from(about.gap) << 1 | u8::from(about.caught_up) << 2;
@@ -288,7 +290,7 @@ impl Item<'_> {
                 out.extend_from_slice(&partition.0.to_le_bytes());
                 put_bytes(out, body);
             }
-            Item::Fill(partition, term) => {
+            Item::SnapshotBegin(partition, term) => {
                 out.push(2);
                 out.extend_from_slice(&partition.0.to_le_bytes());
                 out.extend_from_slice(&term.to_bits().to_le_bytes());
@@ -308,7 +310,7 @@ impl Item<'_> {
                 out.extend_from_slice(&range.1.to_le_bytes());
                 put_bytes(out, block);
             }
-            Item::Filled(partition, position) => {
+            Item::SnapshotEnd(partition, position) => {
                 out.push(4);
                 out.extend_from_slice(&partition.0.to_le_bytes());
                 out.extend_from_slice(&position.term.to_bits().to_le_bytes());
@@ -428,7 +430,7 @@ impl<'a> Batch<'a> {
                 partition: PartitionId(from.u16()?),
                 body: from.bytes()?,
             },
-            2 => Item::Fill(PartitionId(from.u16()?), term(from.u64()?)),
+            2 => Item::SnapshotBegin(PartitionId(from.u16()?), term(from.u64()?)),
             3 => Item::SnapshotChunk {
                 partition: PartitionId(from.u16()?),
                 term: term(from.u64()?),
@@ -439,7 +441,7 @@ impl<'a> Batch<'a> {
             4 => {
                 let partition = PartitionId(from.u16()?);
                 let position = Position::new(term(from.u64()?), from.offset()?);
-                Item::Filled(partition, position)
+                Item::SnapshotEnd(partition, position)
             }
             5 => Item::Modes {
                 end: from.offset()?,
@@ -464,25 +466,25 @@ impl<'a> Iterator for Batch<'a> {
     }
 }
 
-/// How a follower stands to a partition.
+/// The status of a follower's replica, which it reports to the leader in an acknowledgement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicaStatus {
     /// The partition.
     pub partition: PartitionId,
-    /// The highest term that it has promised.
+    /// The highest term that it has voted in.
     pub voted_term: Term,
-    /// Whether its copy has everything of that term.
+    /// Whether it has everything of that term.
     pub in_sync: bool,
 }
 
 /// Encodes an acknowledgement.
-pub fn acknowledgement(offset: LogOffset, news: &[ReplicaStatus]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(8 + 11 * news.len());
+pub fn acknowledgement(offset: LogOffset, statuses: &[ReplicaStatus]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(8 + 11 * statuses.len());
     out.extend_from_slice(&offset.to_u64().to_le_bytes());
-    for news in news {
-        out.extend_from_slice(&news.partition.0.to_le_bytes());
-        out.extend_from_slice(&news.voted_term.to_bits().to_le_bytes());
-        out.push(u8::from(news.in_sync));
+    for status in statuses {
+        out.extend_from_slice(&status.partition.0.to_le_bytes());
+        out.extend_from_slice(&status.voted_term.to_bits().to_le_bytes());
+        out.push(u8::from(status.in_sync));
     }
     out
 }
@@ -491,15 +493,15 @@ pub fn acknowledgement(offset: LogOffset, news: &[ReplicaStatus]) -> Vec<u8> {
 pub fn read_acknowledgement(body: &[u8]) -> Result<(LogOffset, Vec<ReplicaStatus>), Malformed> {
     let mut reader = Reader::new(body);
     let offset = reader.offset()?;
-    let mut news = Vec::new();
+    let mut statuses = Vec::new();
     while !reader.is_empty() {
-        news.push(ReplicaStatus {
+        statuses.push(ReplicaStatus {
             partition: PartitionId(reader.u16()?),
             voted_term: Term::from_bits(reader.u64()?),
             in_sync: reader.u8()? != 0,
         });
     }
-    Ok((offset, news))
+    Ok((offset, statuses))
 }
 
 /// A node's own report, which comes with each of its requests for a lease.
@@ -569,7 +571,7 @@ mod tests {
                 partition,
                 body: bytes,
             },
-            2 => Item::Fill(partition, term),
+            2 => Item::SnapshotBegin(partition, term),
             3 => Item::SnapshotChunk {
                 partition,
                 term,
@@ -577,7 +579,7 @@ mod tests {
                 range: (number, u64::MAX),
                 block: bytes,
             },
-            4 => Item::Filled(partition, Position::new(term, end)),
+            4 => Item::SnapshotEnd(partition, Position::new(term, end)),
             _ => Item::Modes {
                 end,
                 version: Version(number),

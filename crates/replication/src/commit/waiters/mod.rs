@@ -1,4 +1,4 @@
-//! Who waits for marks to be reached, and how they are woken.
+//! Wakes the tasks that wait for a quorum. A node's *mark* is the offset up to which it has this node's log.
 
 #[cfg(test)]
 mod schedules;
@@ -106,7 +106,8 @@ impl Waiters {
         }
     }
 
-    /// In a group, a peer counts for no partition while it lacks any: it could not lead with what it has (G4).
+    /// In a group, a peer counts for no commit while any of its partitions is out of sync (G4): it could not lead with what it
+    /// has.
     pub(crate) fn set_grouped(&self, is_grouped: bool) {
         coterie_base::test_hooks::inject_bug!(CountsPartialReplica, return);
         self.is_grouped.store(is_grouped, Ordering::Release);
@@ -130,7 +131,8 @@ impl Waiters {
                 } else if condition.partitions.is_empty() {
                     peer.has(condition.offset, terms.unhinted)
                 } else {
-                    // In this order: what it lacks is told before it is acknowledged.
+                    // A replica counts only if it has the change and is in sync (R5). The offset is read first, because the
+                    // statuses in an acknowledgement are stored before its offset.
                     peer.linearizable.acknowledged() >= condition.offset
                         && !peer.lacks.has_any(&condition.partitions)
                         && (peer.lacks.is_empty() || !self.is_grouped.load(Ordering::Acquire))

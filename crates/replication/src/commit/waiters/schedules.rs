@@ -97,7 +97,7 @@ fn all_are_woken_when_their_marks_are_reached() {
 }
 
 #[test]
-fn a_injected_bug_is_found() {
+fn an_injected_bug_is_found() {
     let failure =
         Scene::explore(Durability::Os, Some(InjectedBug::SilentHerald), two_marks).unwrap_err();
     assert!(failure.contains("deadlock"), "{failure}");

@@ -33,8 +33,8 @@ fn by_name(keys: Vec<KeyDigest>) -> Digests {
 /// Number of low bits of an era that tell the epoch.
 const EPOCH_BITS: u32 = 48;
 
-/// Returns since when a partition is here, and in the high bits which databases replicas merge: 0 for all of them, as in
-/// earlier versions. What differs in either can't be compared.
+/// Returns since when a partition is here, and in the high bits which databases are eventually consistent: 0 for all of them,
+/// as in earlier versions. What differs in either can't be compared.
 fn era(partition: &PartitionGuard<'_>, databases: u32) -> Epoch {
     let merged = partition.merged();
     let mut bytes = Vec::new();
@@ -57,7 +57,7 @@ impl Replication {
         let partition = self.engine.store().lock_eventual(partition);
         Leaves {
             joined: era(&partition, databases),
-            horizon: partition.gc_watermark(),
+            gc_watermark: partition.gc_watermark(),
             digests: partition.tree().to_vec(),
         }
     }
@@ -204,7 +204,7 @@ impl Replication {
             peer,
             partition,
             settled_at,
-            horizon: theirs.horizon,
+            gc_watermark: theirs.gc_watermark,
             joined: ours.joined,
             joined_there: theirs.joined,
         };
@@ -215,9 +215,10 @@ impl Replication {
         if comparison.is_unreadable {
             return Err(SyncError::Unreadable);
         }
-        // All that it had then is here now. Who was not told of a horizon, or has restarted since, would differ for ever.
+        // All that it had then is here now. A replica that has missed a watermark, or has restarted since, would otherwise
+        // differ for ever.
         let joined = ours.joined.0 & ((1 << EPOCH_BITS) - 1);
-        self.set_watermark(partition, theirs.horizon, |since| since.0 == joined);
+        self.set_watermark(partition, theirs.gc_watermark, |since| since.0 == joined);
         Ok(summary)
     }
 
@@ -241,7 +242,7 @@ struct Comparison<'a> {
     settled_at: Version,
     /// Up to there every replica has everything, as the peer knew when it told what it has: what it does not know of then
     /// is over.
-    horizon: Version,
+    gc_watermark: Version,
     /// Since when the partition is here…
     joined: Epoch,
     /// … and there.
@@ -285,7 +286,7 @@ impl Comparison<'_> {
             let their_digest = theirs.remove(&name);
             if their_digest.is_none() {
                 replication.engine.tidy(self.partition, |partition| {
-                    partition.forget_settled(name.0, &name.1, self.horizon);
+                    partition.forget_settled(name.0, &name.1, self.gc_watermark);
                 });
             }
             if their_digest != Some(digest) {

@@ -1,4 +1,5 @@
-//! The stable horizon: the version below which every replica of a partition is known to have everything (I6).
+//! Advances the garbage-collection (GC) watermark: the version below which every replica of a partition is known to have
+//! everything (I6).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,11 +59,11 @@ impl Replication {
         self.waiters.wait(&everyone, deadline).await.is_ok() && !has_gap()
     }
 
-    /// Moves the stable horizon of a partition to a moment that has passed by every replica's clock, if all are there
+    /// Moves the GC watermark of a partition to a moment that has passed by every replica's clock, if all are there
     /// and agree.
     ///
     /// # Errors
-    /// One can't be reached, or they differ: then the horizon stays, and tombstones with it.
+    /// One can't be reached, or they differ: then the watermark stays, and tombstones with it.
     pub(super) async fn advance_watermark(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -98,7 +99,7 @@ impl Replication {
             return Err(SyncError::NotReady(own));
         }
         for peer in &peers {
-            let request = Request::Horizon {
+            let request = Request::GcWatermark {
                 partition,
                 version,
                 epoch,
@@ -109,8 +110,8 @@ impl Replication {
         Ok(())
     }
 
-    /// Raises the horizon of a partition, if it still is the one that has everything up to there: it has, if it joined
-    /// when that says so. One that has begun anew since would claim what it does not have.
+    /// Raises the watermark of a partition, if this still is the replica that has everything up to there. `is_same` decides
+    /// that from the epoch in which it joined. One that has begun anew since would claim what it does not have.
     pub(super) fn set_watermark(
         &self,
         partition: PartitionId,

@@ -21,7 +21,7 @@ pub struct Leaves {
     /// Since when it is there, having begun with nothing.
     pub joined: Epoch,
     /// Up to which version every replica has everything.
-    pub horizon: Version,
+    pub gc_watermark: Version,
     /// A digest for each bucket.
     pub digests: Vec<u64>,
 }
@@ -74,7 +74,7 @@ pub enum Request<'a> {
         nodes: Vec<NodeId>,
     },
     /// Every replica has everything up to this version: tombstones up to there can go.
-    Horizon {
+    GcWatermark {
         /// Of which partition.
         partition: PartitionId,
         /// The version.
@@ -93,7 +93,7 @@ impl Request<'_> {
             | Request::Keys { partition, .. }
             | Request::Exchange { partition, .. }
             | Request::Fence { partition, .. }
-            | Request::Horizon { partition, .. } => Some(partition),
+            | Request::GcWatermark { partition, .. } => Some(partition),
         }
     }
 }

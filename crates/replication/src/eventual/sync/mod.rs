@@ -1,4 +1,4 @@
-//! Bringing replicas to the same state: anti-entropy, the copy of a partition that moves, the stable horizon.
+//! Bringing replicas to the same state: anti-entropy, copying a partition that moves, and the GC watermark.
 //!
 //! Two replicas compare a partition top down: its root, its 256 buckets, the digests of the keys in buckets that
 //! differ. Then they exchange the states of keys that differ, and both merge. What is equal costs eight bytes.
@@ -169,7 +169,7 @@ impl Replication {
         {
             return Err(SyncError::Malformed);
         }
-        // A partition that has moved away is not to be filled again.
+        // A partition that has moved away must not receive data again.
         if request
             .partition()
             .is_some_and(|partition| !self.is_held(partition))
@@ -207,7 +207,7 @@ impl Replication {
                 Answer::Fence(self.fence(partition, epoch, version, whom).await)
             }
             Request::Abandon { .. } => Answer::Abandoned(false),
-            Request::Horizon {
+            Request::GcWatermark {
                 partition,
                 version,
                 epoch,

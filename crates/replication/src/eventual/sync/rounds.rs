@@ -145,7 +145,7 @@ impl Replication {
             if is_shared && partitions.contains(partition) {
                 let version = self.engine.store().lock_eventual(*partition).version();
                 let summary = match self.compare(peer, *partition, version).await {
-                    // One lost value must not keep the other partitions apart.
+                    // One lost value must not keep the other partitions out of sync.
                     Err(SyncError::Unreadable) => {
                         equal.retain(|it| it != partition);
                         continue;
@@ -162,7 +162,7 @@ impl Replication {
         Ok(equal)
     }
 
-    /// One round: every shared partition with every live peer, then the horizons of partitions this node is the
+    /// One round: every shared partition with every live peer, then the GC watermarks of partitions this node is the
     /// first replica of.
     async fn round(self: &Arc<Self>) {
         let count = self.engine.store().layout().count();
@@ -198,7 +198,7 @@ impl Replication {
             .map(|(partition, _)| partition)
             .filter(|partition| {
                 let guard = self.engine.store().lock_eventual(*partition);
-                // The change feed resumes from the horizon at another replica.
+                // The change feed resumes from the watermark at another replica.
                 guard.tombstones() > 0
                     || self.engine.keeps_changes() && guard.version() > guard.gc_watermark()
             })

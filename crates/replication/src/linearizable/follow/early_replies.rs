@@ -34,12 +34,13 @@ impl Follower {
             release();
             return Ok(());
         });
-        // E4
+        // A reply is released only once the batches before it may be acknowledged, which can take a sync (E4).
         self.source.when_acknowledged(release);
         Ok(())
     }
 
-    /// Returns `true` only if this replica has all that the stream has brought of a term (E3).
+    /// Returns `true` only if this replica has all that the stream has brought of a term. Only then may it release a reply, and
+    /// in a group only if that holds for all partitions (E3).
     fn is_in_sync(&mut self, (partition, term): (PartitionId, Term)) -> bool {
         inject_bug!(ReleasesOutOfSync, return true);
         let (engine, committed) = (&self.source.replication.engine, Committed::All);

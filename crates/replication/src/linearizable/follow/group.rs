@@ -1,4 +1,4 @@
-//! Takes in the records of a group's leader that have a section for each partition.
+//! Applies the records of a group's leader that have a section for each partition.
 
 use bytes::Bytes;
 use coterie_base::offload::offload;
@@ -8,20 +8,20 @@ use coterie_engine::records::sections::{self, Section};
 use coterie_engine::{Change, MANY, START, StartBody, TakesLong};
 use coterie_protocol::{Epoch, Incarnation};
 
-use super::{Follower, news_of};
+use super::{Follower, status_of};
 use crate::wire::Malformed;
 use crate::wire::linearizable::{Item, ReplicaStatus};
 
 impl Follower {
-    /// Takes in an item for several partitions. Returns the end of its last record in the own log.
+    /// Applies an item for several partitions. Returns the end of its last record in the own log.
     pub(super) async fn take_sections(
         &mut self,
         (from, epoch): (Incarnation, Epoch),
         (batch, item): (&Bytes, Item<'_>),
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         match item {
-            Item::Start { end, body, .. } => self.take_starts(epoch, end, body, news).await,
+            Item::Start { end, body, .. } => self.take_starts(epoch, end, body, statuses).await,
             Item::Change {
                 end,
                 version,
@@ -37,7 +37,7 @@ impl Follower {
                     partition: MANY,
                     database,
                 };
-                self.take_transaction(epoch, record, (batch, effects), news)
+                self.take_transaction(epoch, record, (batch, effects), statuses)
                     .await
             }
             _ => Err(Malformed),
@@ -49,7 +49,7 @@ impl Follower {
         epoch: Epoch,
         end: LogOffset,
         body: &[u8],
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let partitions = self.source.replication.engine.store().layout();
         // All waits come first: between two of the starts, this node could not take over.
@@ -73,20 +73,21 @@ impl Follower {
         }
         let engine = &replication.engine;
         engine.before_group_start(term);
+        // A complete replica accepts a start record only if that brings every partition in sync (G6).
         if engine.would_become_partial(&starts) && test_hooks::has_fast_path(FastPath::WholeReplay)
         {
             for (partition, _) in starts {
-                let copy = engine.replica_of(partition);
-                if copy.voted_term() == term {
+                let replica = engine.replica_of(partition);
+                if replica.voted_term() == term {
                     replication.linearizable.leaders.heard(partition, term);
                 }
-                news.push(news_of(partition, &copy));
+                statuses.push(status_of(partition, &replica));
             }
             return Ok(Some(engine.log().appended()));
         }
         let mut logged = None;
         for (partition, start) in starts {
-            logged = logged.max(self.take_start((epoch, partition), end, &start, news)?);
+            logged = logged.max(self.take_start((epoch, partition), end, &start, statuses)?);
         }
         Ok(logged)
     }
@@ -96,7 +97,7 @@ impl Follower {
         epoch: Epoch,
         record: Change,
         (batch, payload): (&Bytes, &[u8]),
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let followed = match self
             .source
@@ -136,16 +137,16 @@ impl Follower {
                 database,
                 effects,
             };
-            let logged = Box::pin(self.take((record.from, epoch), (batch, item), news)).await?;
+            let logged = Box::pin(self.take((record.from, epoch), (batch, item), statuses)).await?;
             followed.logged = followed.logged.max(logged);
         }
         Ok(followed.logged)
     }
 
-    /// Puts a partition that is out of sync before any news of its group, so that the leader does not count this node while
-    /// there is one (G4). It is the one with the latest vote, which may end the leader's term.
-    pub(super) fn add_group_news(&self, news: &mut Vec<ReplicaStatus>) {
-        if !news.iter().any(|it| it.voted_term.is_grouped()) {
+    /// Puts a partition that is out of sync before all other statuses of its group, since a replica counts for no commit while
+    /// any of its partitions is (G4). It is the one with the latest vote, which may end the leader's term.
+    pub(super) fn add_group_status(&self, statuses: &mut Vec<ReplicaStatus>) {
+        if !statuses.iter().any(|it| it.voted_term.is_grouped()) {
             return;
         }
         let replication = &self.source.replication;
@@ -154,9 +155,9 @@ impl Follower {
             .store()
             .ids()
             .filter(|id| replication.holds(*id));
-        let all = held.map(|id| news_of(id, &replication.engine.replica_of(id)));
-        if let Some(apart) = all.filter(|it| !it.in_sync).max_by_key(|it| it.voted_term) {
-            news.insert(0, apart);
+        let all = held.map(|id| status_of(id, &replication.engine.replica_of(id)));
+        if let Some(out_of_sync) = all.filter(|it| !it.in_sync).max_by_key(|it| it.voted_term) {
+            statuses.insert(0, out_of_sync);
         }
     }
 }

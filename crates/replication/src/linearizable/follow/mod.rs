@@ -1,4 +1,7 @@
-//! Takes in the logs of other nodes: applies the changes of leaders, logs them, acknowledges.
+//! Follows the log streams of leaders: applies their changes, logs them, and acknowledges them.
+//!
+//! An acknowledgement has an offset in the leader's log, which also passes changes that a replica has refused. So it carries
+//! the status of each replica that has refused one or joined a term. The leader counts only those that are in sync (R5).
 
 mod early_replies;
 mod group;
@@ -38,36 +41,36 @@ const APPEND_PAUSE: Duration = Duration::from_millis(1);
 /// Number of such pauses after which a batch takes its place at the log's lock.
 const APPEND_PAUSES_MAX: u32 = 250;
 
-/// Takes in the changes of one node.
+/// The receiving end of one leader's log stream.
 pub(crate) struct Follower {
     source: Source,
     /// Whether its stream has brought everything that earlier connections may have brought.
     is_caught_up: bool,
-    /// Copies that are being filled, and up to where they are.
-    filled: HashMap<PartitionId, snapshot_transfer::Filled>,
-    /// Up to where all nodes have the log, as its sender has told last.
+    /// The replicas that are receiving a snapshot, and how far each has come.
+    snapshots: HashMap<PartitionId, snapshot_transfer::IncomingSnapshot>,
+    /// Up to where all nodes have the log, as its sender has reported last.
     everywhere: LogOffset,
     parts: Parts,
     /// The grouped term in which all partitions were last found in sync, and the store's count of transitions at that time.
     group_in_sync: Option<(Term, u64)>,
 }
 
-fn news_of(partition: PartitionId, copy: &ReplicaState) -> ReplicaStatus {
+fn status_of(partition: PartitionId, replica: &ReplicaState) -> ReplicaStatus {
     ReplicaStatus {
         partition,
-        voted_term: copy.voted_term(),
-        in_sync: copy.is_in_sync(),
+        voted_term: replica.voted_term(),
+        in_sync: replica.is_in_sync(),
     }
 }
 
 impl Intake for Follower {
-    const HALF: ConsistencyMode = ConsistencyMode::Linearizable;
+    const MODE: ConsistencyMode = ConsistencyMode::Linearizable;
 
     fn new(source: Source) -> Self {
         Follower {
             source,
             is_caught_up: false,
-            filled: HashMap::new(),
+            snapshots: HashMap::new(),
             everywhere: LogOffset::ZERO,
             parts: Parts::default(),
             group_in_sync: None,
@@ -78,17 +81,17 @@ impl Intake for Follower {
         &mut self.source
     }
 
-    /// Also tells how the copies stand.
+    /// The answer also has the status of each replica that has ever voted.
     fn begin(&mut self, from: NodeId, followed: LogOffset) -> Vec<u8> {
         let (replication, engine) = (&self.source.replication, &self.source.replication.engine);
         if let Some(leader) = replication.peers.find(from) {
             replication.give_up_read_index(&leader);
         }
-        let mut news = Vec::new();
+        let mut statuses = Vec::new();
         for partition in engine.store().ids() {
-            let copy = engine.replica_of(partition);
-            if copy.voted_term() > Term::ZERO {
-                news.push(news_of(partition, &copy));
+            let replica = engine.replica_of(partition);
+            if replica.voted_term() > Term::ZERO {
+                statuses.push(status_of(partition, &replica));
             }
         }
         replication
@@ -96,13 +99,13 @@ impl Intake for Follower {
             .caught_up_streams
             .lock()
             .remove(&from);
-        self.filled.clear();
+        self.snapshots.clear();
         self.parts = Parts::default();
         self.is_caught_up = false;
-        linearizable::acknowledgement(followed, &news)
+        linearizable::acknowledgement(followed, &statuses)
     }
 
-    async fn take_in(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
+    async fn accept(&mut self, Message { from, body, .. }: &Message) -> Result<(), Malformed> {
         let body = &expand(body).await?;
         let replication = &self.source.replication;
         let batch: Bytes = match self.parts.add(body)? {
@@ -188,7 +191,7 @@ impl Follower {
             offload(move || engine.miss_changes_of(incarnation)).await;
         }
         let own_sync = replication.durability() == Durability::Always;
-        let (mut news, mut local) = (Vec::new(), Local::default());
+        let (mut statuses, mut local) = (Vec::new(), Local::default());
         self.everywhere = about.everywhere;
         let mark = if about.synced || own_sync {
             &mut local.synced
@@ -199,7 +202,7 @@ impl Follower {
             if self.must_pause() {
                 self.pause().await;
             }
-            if !Box::pin(self.take_steps(epoch, body.slice_ref(steps), &mut news)).await? {
+            if !Box::pin(self.take_steps(epoch, body.slice_ref(steps), &mut statuses)).await? {
                 return Ok(());
             }
             *mark = Some(engine.log().appended());
@@ -249,11 +252,11 @@ impl Follower {
             }
             let logged = match item.partition() {
                 MANY => {
-                    self.take_sections((incarnation, epoch), (body, item), &mut news)
+                    self.take_sections((incarnation, epoch), (body, item), &mut statuses)
                         .await?
                 }
                 _ => {
-                    self.take((incarnation, epoch), (body, item), &mut news)
+                    self.take((incarnation, epoch), (body, item), &mut statuses)
                         .await?
                 }
             };
@@ -268,8 +271,9 @@ impl Follower {
                 .lock()
                 .insert(from.node());
         }
-        // Among more than three, this replica and an earlier leader may both have had no part in the election. After a
-        // power loss, it must not go back to that leader and count as having caught up (R11).
+        // Among more than three, this replica and an earlier leader may both have had no part in the election. It therefore
+        // syncs the start of the term. After a power loss, it could otherwise go back to that leader, and possible log loss
+        // must end only with the help of an active one (R11).
         let has_many = |it: &ReplicaStatus| {
             replication
                 .routes()
@@ -279,18 +283,21 @@ impl Follower {
                 .count_ones()
                 > 3
         };
-        if news.iter().any(|it| it.in_sync && has_many(it)) {
+        if statuses.iter().any(|it| it.in_sync && has_many(it)) {
             local.synced = Some(engine.log().appended());
         }
-        self.add_group_news(&mut news);
-        let acknowledgement = (Service::Changes, linearizable::acknowledgement(end, &news));
+        self.add_group_status(&mut statuses);
+        let acknowledgement = (
+            Service::Changes,
+            linearizable::acknowledgement(end, &statuses),
+        );
         let taken = Taken {
             from: from.clone(),
             incarnation,
             end,
             local,
             acknowledgement,
-            may_delay: may_delay && news.is_empty(),
+            may_delay: may_delay && statuses.is_empty(),
         };
         self.source.took(taken).await;
         Ok(())
@@ -304,12 +311,12 @@ impl Follower {
             .any(|id| store.voted_term(id).0.leader() == leader)
     }
 
-    /// Takes in an item of a batch, on another thread if that takes long. Returns the end of its record in the own log.
+    /// Applies an item of a batch, on another thread if that takes long. Returns the end of its record in the own log.
     async fn take(
         &mut self,
         (incarnation, epoch): (Incarnation, Epoch),
         (batch, item): (&Bytes, Item<'_>),
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let (engine, partition) = (&self.source.replication.engine, item.partition());
         if partition.0 >= engine.store().layout().count() {
@@ -334,29 +341,31 @@ impl Follower {
                     partition,
                     database,
                 };
-                match self.filled.get(&partition) {
-                    None => self.take_change(change, (batch, effects), news).await,
-                    Some(filled) => {
-                        let filled = (filled.term, filled.next);
+                match self.snapshots.get(&partition) {
+                    None => self.take_change(change, (batch, effects), statuses).await,
+                    Some(snapshot) => {
+                        let progress = (snapshot.term, snapshot.next);
                         let effects = batch.slice_ref(effects);
-                        Box::pin(self.take_during_snapshot_transfer(change, effects, filled, news))
-                            .await
+                        Box::pin(
+                            self.take_during_snapshot_transfer(change, effects, progress, statuses),
+                        )
+                        .await
                     }
                 }
             }
             Item::Start { end, body, .. } => {
                 let start = StartBody::decode(body).ok_or(Malformed)?;
-                self.take_start((epoch, partition), end, &start, news)
+                self.take_start((epoch, partition), end, &start, statuses)
             }
             Item::Modes {
                 end, version, body, ..
             } if end > LogOffset::ZERO => {
-                self.change_over(incarnation, (end, version), partition, body, news)
+                self.change_over(incarnation, (end, version), partition, body, statuses)
                     .await
             }
             Item::Modes { body, .. } => self.copy_modes(partition, body),
-            Item::Fill(_, term) => {
-                self.begin_snapshot_transfer((epoch, partition), term, news);
+            Item::SnapshotBegin(_, term) => {
+                self.begin_snapshot_transfer((epoch, partition), term, statuses);
                 Box::pin(self.delete_diverged(partition)).await
             }
             Item::SnapshotChunk {
@@ -369,9 +378,9 @@ impl Follower {
                 let chunk = (database, range, batch.slice_ref(block));
                 self.take_chunk(partition, term, chunk).await
             }
-            Item::Filled(_, position) => {
-                Ok(Some(self.end_snapshot_transfer(partition, position, news)))
-            }
+            Item::SnapshotEnd(_, position) => Ok(Some(
+                self.end_snapshot_transfer(partition, position, statuses),
+            )),
         }
     }
 
@@ -384,22 +393,23 @@ impl Follower {
         }
     }
 
-    /// Takes in a change of a copy that is not being filled.
+    /// Applies and logs a change, for a replica that is not receiving a snapshot. A replica accepts changes only in the term
+    /// that it has voted in, and without gaps (R2). Returns the end of the record in the own log; `None` if it has logged none.
     async fn take_change(
         &mut self,
         change: Change,
         (batch, effects): (&Bytes, &[u8]),
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let logged = match self.source.replication.engine.follow_short(change, effects) {
             Ok(logged) => logged.map_err(|_| Malformed)?,
             Err(TakesLong) => Box::pin(self.take_long(change, batch.slice_ref(effects))).await?,
         };
         if logged.is_none() {
-            // An earlier leader must know that the copy goes on without its changes.
-            let copy = self.source.replication.engine.replica_of(change.partition);
-            if !copy.is_in_sync() || copy.voted_term().leader() != change.from {
-                news.push(news_of(change.partition, &copy));
+            // An earlier leader must know that the replica goes on without its changes.
+            let replica = self.source.replication.engine.replica_of(change.partition);
+            if !replica.is_in_sync() || replica.voted_term().leader() != change.from {
+                statuses.push(status_of(change.partition, &replica));
             }
         }
         Ok(logged)
@@ -429,18 +439,18 @@ impl Follower {
         logged.await.map_err(|_| Malformed)
     }
 
-    /// Takes in that the leader has changed databases over. Returns the end of the record in the own log.
+    /// Applies the leader's switch of databases to another consistency mode. Returns the end of the record in the own log.
     async fn change_over(
         &mut self,
         incarnation: Incarnation,
         change: (LogOffset, Version),
         partition: PartitionId,
         body: &[u8],
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let engine = self.source.replication.engine.clone();
-        if self.filled.remove(&partition).is_some() {
-            // What was filled lacks the databases that have changed over: the leader begins again.
+        if self.snapshots.remove(&partition).is_some() {
+            // The snapshot so far lacks the databases that have switched: the leader begins again.
             self.source.disconnect();
             return Ok(None);
         }
@@ -448,15 +458,15 @@ impl Follower {
         // It walks over all their keys.
         let followed = offload(move || {
             let logged = engine.follow_modes(incarnation, change, partition, &body);
-            (logged, news_of(partition, &engine.replica_of(partition)))
+            (logged, status_of(partition, &engine.replica_of(partition)))
         });
-        let (logged, told) = followed.await;
-        news.push(told);
+        let (logged, status) = followed.await;
+        statuses.push(status);
         self.source.replication.modes_changed();
         logged.map_err(|_| Malformed)
     }
 
-    /// Returns whether a batch was sent for an earlier move of a partition to this node. It must not bring the copy in step,
+    /// Returns whether a batch was sent for an earlier move of a partition to this node. It must not bring the replica in sync,
     /// since the stream goes on without the changes between the two moves.
     fn is_outdated(&self, (epoch, partition): (Epoch, PartitionId)) -> bool {
         coterie_base::test_hooks::inject_bug!(TakesEarlierMove, return false);
@@ -464,21 +474,22 @@ impl Follower {
         store.lock(partition).joined_since() > epoch
     }
 
-    /// Takes in the start of a term. Returns the end of its record in the own log.
+    /// Joins a term by its start record. That brings the replica in sync if it has the change that the record names, or the
+    /// record carries all that it lacks (R4). Returns the end of its record in the own log.
     fn take_start(
         &mut self,
         sent @ (_, partition): (Epoch, PartitionId),
         end: LogOffset,
         start: &StartBody,
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let replication = &self.source.replication;
         let engine = &replication.engine;
         replication.give_way_to(partition, start.term);
         if self.is_outdated(sent) {
-            // Its leader hears that the copy is apart in this term, or of a later one.
+            // Its leader hears that the replica is out of sync in this term, or of a later one.
             let _ = engine.vote_for(partition, start.term);
-            news.push(news_of(partition, &engine.replica_of(partition)));
+            statuses.push(status_of(partition, &engine.replica_of(partition)));
             return Ok(None);
         }
         let joined = engine.join_term(partition, start, end);
@@ -499,8 +510,8 @@ impl Follower {
             engine.caught_up(partition, start.term);
         }
         if joined != Ok(Joined::Known) {
-            self.filled.remove(&partition);
-            news.push(news_of(partition, &engine.replica_of(partition)));
+            self.snapshots.remove(&partition);
+            statuses.push(status_of(partition, &engine.replica_of(partition)));
         }
         Ok(Some(engine.log().appended()))
     }

@@ -1,7 +1,7 @@
 //! Applies the changes of a batch together, and those of a large one on another thread than the one that renews leases.
 //!
 //! The stream waits meanwhile, so its records are logged in order. Votes and the starts of other leaders go on, and fence a
-//! replica under its lock. The thread stops at the first change that is not taken, so it leaves no gap behind a fence.
+//! replica under its lock. The thread stops at the first change that is refused, so it leaves no gap behind a fence.
 
 use bytes::Bytes;
 use coterie_base::offload::offload;
@@ -17,7 +17,7 @@ use crate::wire::linearizable::{Batch, CHANGE_HEAD_BYTES, Item};
 /// Size of a batch from which applying it costs much more than two switches of threads.
 pub(super) const BYTES_MIN: usize = 8 * 1024;
 
-/// The changes at the start of a batch that are taken in.
+/// The changes at the start of a batch that were applied.
 #[derive(Default)]
 pub(super) struct Applied {
     pub count: usize,
@@ -31,7 +31,7 @@ impl Applied {
     fn of(changes: &[(Change, &[u8])], (count, logged): (usize, Option<LogOffset>)) -> Self {
         let bytes = changes[..count]
             .iter()
-            .map(|it| CHANGE_HEAD_BYTES + it.1.len())
+            .map(|(_, effects)| CHANGE_HEAD_BYTES + effects.len())
             .sum();
         Applied {
             count,
@@ -42,10 +42,10 @@ impl Applied {
 }
 
 impl Follower {
-    /// Takes in the changes at the start of a batch, as far as they need no wait and no news for the leader.
+    /// Applies the longest prefix of a batch's changes that needs no wait, and no replica status for the leader.
     pub(super) async fn apply_together(&self, body: &Bytes) -> Applied {
         let engine = &self.source.replication.engine;
-        if !self.filled.is_empty() || self.must_pause() {
+        if !self.snapshots.is_empty() || self.must_pause() {
             return Applied::default();
         }
         if body.len() < BYTES_MIN {
@@ -70,9 +70,13 @@ fn apply_leading(
 ) -> (usize, Option<LogOffset>) {
     coterie_base::allocator::arena::join();
     let exists = |change: &Change| change.partition.0 < engine.store().layout().count();
-    let (first, mut logged) = engine.follow_in_parallel(changes).unzip();
+    let (applied_in_parallel, mut logged) = engine.follow_in_parallel(changes).unzip();
     let mut window = Window::default();
-    for (index, &(change, effects)) in changes.iter().enumerate().skip(first.unwrap_or(0)) {
+    for (index, &(change, effects)) in changes
+        .iter()
+        .enumerate()
+        .skip(applied_in_parallel.unwrap_or(0))
+    {
         if window.advance() {
             let next = engine.next_window(changes[index..].iter(), |missing, (it, effects)| {
                 engine.find_missing(missing, it.partition, it.database, effects)
@@ -83,14 +87,14 @@ fn apply_leading(
             let ahead = changes[index..].iter().take(PREFETCH_KEYS);
             engine.prefetch_all(
                 ahead
-                    .filter(|it| exists(&it.0))
-                    .map(|it| (it.0.database, it.1)),
+                    .filter(|(change, _)| exists(change))
+                    .map(|(change, effects)| (change.database, *effects)),
             );
         }
         let (end, is_taken) = match change.partition {
             _ if engine.log().room(bytes).is_err() => (None, false),
             MANY => match engine.follow_short_sections(change, effects) {
-                // The caller takes the record in again, which skips the sections that are here by then.
+                // The caller applies the record again, which skips the sections that are here by then.
                 Ok(Ok(followed)) => (followed.logged, followed.skipped.is_empty()),
                 _ => (None, false),
             },

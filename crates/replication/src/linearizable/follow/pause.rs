@@ -1,4 +1,4 @@
-//! Stops taking in data while a full disk keeps the node far above its memory limit, unless the other replicas need it.
+//! Stops accepting data while a full disk keeps the node far above its memory limit, unless the other replicas need it.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use coterie_engine::tiering::preloading::Window;
 use coterie_protocol::{Epoch, PartitionId};
 use coterie_store::PREFETCH_KEYS;
 
-use super::{Follower, news_of};
+use super::{Follower, status_of};
 use crate::linearizable::resync::wire::{Action, Step, begin_replay, read_steps};
 use crate::wire::Malformed;
 use crate::wire::linearizable::ReplicaStatus;
@@ -34,20 +34,25 @@ impl Follower {
         &mut self,
         epoch: Epoch,
         steps: Bytes,
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<bool, Malformed> {
+        // A replica does not vote while it applies a replay that may be all that its group lacks (G6).
         let replays = &self.source.replication.linearizable.replays;
         let (mut first, mut delays_votes) = (0, begin_replay(&steps).then(|| Arc::clone(replays)));
         loop {
-            let (engine, steps, mut told) = (
+            let (engine, steps, mut reported) = (
                 self.source.replication.engine.clone(),
                 steps.clone(),
                 Vec::new(),
             );
-            let (progress, told) =
-                offload(move || (apply_all(&engine, epoch, (&steps, first), &mut told), told))
-                    .await;
-            news.extend(told);
+            let (progress, reported) = offload(move || {
+                (
+                    apply_all(&engine, epoch, (&steps, first), &mut reported),
+                    reported,
+                )
+            })
+            .await;
+            statuses.extend(reported);
             match progress? {
                 Progress::Done => return Ok(true),
                 Progress::Full { index, bytes } => {
@@ -68,7 +73,7 @@ fn apply_all(
     engine: &Engine,
     epoch: Epoch,
     (steps, first): (&[u8], usize),
-    news: &mut Vec<ReplicaStatus>,
+    statuses: &mut Vec<ReplicaStatus>,
 ) -> Result<Progress, Malformed> {
     coterie_base::allocator::arena::join();
     let steps = read_steps(steps, engine.store().layout().count())?;
@@ -93,11 +98,11 @@ fn apply_all(
         }
         let is_applied = apply(engine, epoch, partition, step)?;
         if !is_applied || matches!(step.action, Action::Rewind(_) | Action::Finish) {
-            let copy = engine.replica_of(partition);
-            if !is_applied && copy.voted_term() <= step.term {
+            let replica = engine.replica_of(partition);
+            if !is_applied && replica.voted_term() <= step.term {
                 return Ok(Progress::Refused);
             }
-            news.push(news_of(partition, &copy));
+            statuses.push(status_of(partition, &replica));
         }
     }
     Ok(Progress::Done)

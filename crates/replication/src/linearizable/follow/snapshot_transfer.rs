@@ -1,4 +1,4 @@
-//! Takes in the keys with which a leader fills a copy, and its changes meanwhile.
+//! Receives a leader's snapshot of a partition, and the changes that it makes meanwhile.
 
 use bytes::Bytes;
 use coterie_base::offload::offload;
@@ -10,31 +10,31 @@ use coterie_engine::{Change, Engine, LONG_CHUNK_BYTES, continues_module, has_par
 use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
 use coterie_store::effect::Effects;
 
-use super::{Follower, news_of};
+use super::{Follower, status_of};
 use crate::wire::Malformed;
 use crate::wire::linearizable::ReplicaStatus;
 
-/// The state of a copy's full resynchronization.
+/// The follower's state of a snapshot transfer.
 #[derive(Clone, Copy)]
-pub(super) struct Filled {
+pub(super) struct IncomingSnapshot {
     pub term: Term,
-    /// Where the next piece begins.
+    /// Where the next chunk begins: a database, and a position among its keys.
     pub next: (DatabaseId, u64),
-    /// The version of the copy's last change before it began.
+    /// The version of the replica's last change before it began.
     latest: Version,
 }
 
 impl Follower {
-    /// Begins the full resynchronization of a copy for the leader of a term.
+    /// Begins the full resynchronization of a replica for the leader of a term.
     pub(super) fn begin_snapshot_transfer(
         &mut self,
         sent @ (_, partition): (Epoch, PartitionId),
         term: Term,
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) {
         let replication = &self.source.replication;
         if self.is_outdated(sent) || !replication.holds(partition) {
-            self.filled.remove(&partition);
+            self.snapshots.remove(&partition);
             return;
         }
         replication.give_way_to(partition, term);
@@ -44,9 +44,10 @@ impl Follower {
             Ok(()) => {
                 let latest = replication.engine.store().lock(partition).version();
                 let next = (DatabaseId(0), 0);
-                self.filled.insert(partition, Filled { term, next, latest });
+                self.snapshots
+                    .insert(partition, IncomingSnapshot { term, next, latest });
             }
-            Err(_) => news.push(news_of(
+            Err(_) => statuses.push(status_of(
                 partition,
                 &replication.engine.replica_of(partition),
             )),
@@ -59,7 +60,7 @@ impl Follower {
         partition: PartitionId,
     ) -> Result<Option<LogOffset>, Malformed> {
         let engine = &self.source.replication.engine;
-        let Some(&Filled { term, .. }) = self.filled.get(&partition) else {
+        let Some(&IncomingSnapshot { term, .. }) = self.snapshots.get(&partition) else {
             return Ok(None);
         };
         let Some(block) = engine.deletions_of_diverged(partition) else {
@@ -69,56 +70,58 @@ impl Follower {
         self.replace((partition, term), (0, 0), block.into()).await
     }
 
-    /// Takes in which databases of the partition merge. Returns the end of the record in the own log.
+    /// Adopts the snapshot's set of eventually consistent databases. Returns the end of the record in the own log.
     pub(super) fn copy_modes(
         &self,
         partition: PartitionId,
         body: &[u8],
     ) -> Result<Option<LogOffset>, Malformed> {
         let replication = &self.source.replication;
-        let is_filled = self.filled.contains_key(&partition);
-        let logged = is_filled.then(|| replication.engine.copy_modes(partition, body));
+        let is_receiving = self.snapshots.contains_key(&partition);
+        let logged = is_receiving.then(|| replication.engine.copy_modes(partition, body));
         replication.modes_changed();
         logged.transpose().map_err(|_| Malformed)
     }
 
-    /// Takes in a change of a copy that is being filled, as far as that has its keys.
+    /// Applies a change during a snapshot transfer, but only to the keys that have arrived. Later chunks include it for the
+    /// others.
     pub(super) async fn take_during_snapshot_transfer(
         &mut self,
         change: Change,
         effects: Bytes,
-        (term, filled): (Term, (DatabaseId, u64)),
-        news: &mut Vec<ReplicaStatus>,
+        (term, next_chunk): (Term, (DatabaseId, u64)),
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let (partition, bytes) = (change.partition, effects.len());
         let store = self.source.replication.engine.store();
-        let has = |database: DatabaseId, key: &[u8]| (database, store.place_of(key)) < filled;
+        let has = |database: DatabaseId, key: &[u8]| (database, store.place_of(key)) < next_chunk;
         if Effects::new(change.database, &effects)
             .any(|it| it.is_ok_and(|(database, effect)| effect.needs_missing_key(database, has)))
         {
             // Keys that are here would get values that are not: the leader begins again.
-            self.filled.remove(&partition);
+            self.snapshots.remove(&partition);
             self.source.disconnect();
             return Ok(None);
         }
         let may_read = store.may_have_stubs() && edits(change.database, &effects).next().is_some();
-        let logged = self.fill(partition, bytes, may_read, move |engine| {
-            let (end, is_there) = ((change.end, change.everywhere), |place| place < filled);
+        let logged = self.write_to_replica(partition, bytes, may_read, move |engine| {
+            let (end, is_there) = ((change.end, change.everywhere), |place| place < next_chunk);
             let about = (change.version, partition, change.database);
             engine.follow(change.from, end, about, &effects, Some((term, &is_there)))
         });
         let logged = logged.await.map_err(|_| Malformed)?;
         if logged.is_none() {
-            // Another leader fills it by now.
-            self.filled.remove(&partition);
-            let copy = self.source.replication.engine.replica_of(partition);
-            news.push(news_of(partition, &copy));
+            // Another leader resynchronizes it by now.
+            self.snapshots.remove(&partition);
+            let replica = self.source.replication.engine.replica_of(partition);
+            statuses.push(status_of(partition, &replica));
         }
         Ok(logged)
     }
 
-    /// Puts this many bytes into a copy that is being filled, on another thread if they are many or `may_block`, as on a cold value.
-    async fn fill<R: Send + 'static>(
+    /// Puts this many bytes into a replica that is receiving a snapshot, on another thread if they are many or `may_block`, as
+    /// on a cold value.
+    async fn write_to_replica<R: Send + 'static>(
         &mut self,
         partition: PartitionId,
         bytes: usize,
@@ -157,26 +160,32 @@ impl Follower {
                 .holds(partition)
             || range.0 == range.1 && continues_module(&block);
         let take = move |engine: &Engine| engine.take_chunk(partition, term, range, &block);
-        let logged = self.fill(partition, bytes, may_block, take).await;
+        let logged = self
+            .write_to_replica(partition, bytes, may_block, take)
+            .await;
         logged.map_err(|_| Malformed)
     }
 
-    /// Takes in the keys of a database from one position up to another, for a copy that is being filled.
+    /// Applies a snapshot chunk: the keys of a database from one position up to another.
     pub(super) async fn take_chunk(
         &mut self,
         partition: PartitionId,
         term: Term,
         (database, range, block): (DatabaseId, (u64, u64), Bytes),
     ) -> Result<Option<LogOffset>, Malformed> {
-        let Some(filled) = self.filled.remove(&partition).filter(|it| it.term == term) else {
+        let Some(snapshot) = self
+            .snapshots
+            .remove(&partition)
+            .filter(|it| it.term == term)
+        else {
             return Ok(None);
         };
-        // In a piece without a range, the own value would be a part of the leader's.
+        // In a chunk without a range, the own value would be a part of the leader's.
         let mut logged = None;
         if range.0 != range.1 && has_damage(&block) {
             self.source.acknowledge().await;
             let engine = self.source.replication.engine.clone();
-            let own = (partition, filled.latest);
+            let own = (partition, snapshot.latest);
             let chunks = offload(move || engine.salvage(own, database, (range, &block))).await;
             for (range, block) in chunks {
                 self.source.wait_for_room(block.len()).await;
@@ -190,28 +199,30 @@ impl Follower {
                 u64::MAX => (DatabaseId(database.0 + 1), 0),
                 to => (database, to),
             };
-            self.filled.insert(partition, Filled { next, ..filled });
+            self.snapshots
+                .insert(partition, IncomingSnapshot { next, ..snapshot });
         }
         Ok(logged)
     }
 
-    /// Takes in that a copy is whole at a position. Returns the end of the own log.
+    /// Notes that a replica is complete at a position, which ends its snapshot transfer or possible log loss. Returns the end
+    /// of the own log.
     pub(super) fn end_snapshot_transfer(
         &mut self,
         partition: PartitionId,
         position: Position,
-        news: &mut Vec<ReplicaStatus>,
+        statuses: &mut Vec<ReplicaStatus>,
     ) -> LogOffset {
         let engine = &self.source.replication.engine;
         engine.caught_up(partition, position.term);
-        if self.filled.remove(&partition).is_some()
+        if self.snapshots.remove(&partition).is_some()
             && !engine.end_snapshot_transfer(partition, position)
             && engine.replica_of(partition).voted_term() == position.term
         {
             // It was emptied meanwhile. The leader finds that out when it connects again.
             self.source.disconnect();
         }
-        news.push(news_of(partition, &engine.replica_of(partition)));
+        statuses.push(status_of(partition, &engine.replica_of(partition)));
         engine.log().appended()
     }
 }

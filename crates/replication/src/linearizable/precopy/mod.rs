@@ -1,8 +1,8 @@
 //! Copies the payload of a large change to followers before the leader logs it, so that later changes don't wait behind it.
 //!
 //! The payload travels in calls beside the stream. The stream then has a batch of that one change, with a reference in place of
-//! its payload (`parts.rs`). A follower that no longer has the payload ends the stream, and gets the whole change with the next
-//! one. So only latency depends on the times here.
+//! its payload (`linearizable/parts.rs`). A follower that no longer has the payload ends the stream, and gets the whole change
+//! with the next one. So only latency depends on the times here.
 //!
 //! | Message | Content, little-endian |
 //! | --- | --- |

@@ -132,7 +132,7 @@ impl Replication {
         }
     }
 
-    /// Takes in an answer, once the changes before it are applied.
+    /// Accepts an answer, once the changes before it are applied.
     pub(crate) fn take_read_index(&self, leader: &Peer, index: ReadIndex) {
         let (mut state, now) = (leader.read_index.state.lock(), Instant::now());
         let number = index.number.min(state.sent);

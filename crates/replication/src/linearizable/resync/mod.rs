@@ -5,7 +5,7 @@
 //! | module | its one job |
 //! | --- | --- |
 //! | `negotiate` | finds the last common positions |
-//! | `replay` | produces the steps from there, which `follow/resync.rs` applies |
+//! | `replay` | produces the steps from there, which `linearizable/follow/resync.rs` applies |
 //! | `wire` | the messages |
 
 mod negotiate;
@@ -115,7 +115,7 @@ impl Resync {
     }
 
     fn begin(&mut self, replication: &Arc<Replication>, peer: &Arc<Peer>, link: &Arc<Link>) {
-        for partition in peer.lacks.unfilled() {
+        for partition in peer.lacks.unsent() {
             let (term, leads) = replication.engine.store().voted_term(partition);
             // A question that overtakes the start of the term is declined, which would cause a full resynchronization.
             let has_start = peer.linearizable.acknowledged()
@@ -185,7 +185,7 @@ impl Resync {
         let mut ended = std::mem::replace(&mut self.active, replay.partitions());
         for partition in finished {
             ended.remove(&partition);
-            peer.lacks.filled(partition);
+            peer.lacks.note_sent(partition);
         }
         ended.retain(|partition, _| !self.active.contains_key(partition));
         self.failed.extend(ended);

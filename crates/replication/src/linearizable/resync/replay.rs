@@ -1,7 +1,7 @@
 //! Produces the steps that bring a peer's replicas from their common positions up to its log stream.
 //!
-//! The replay never overtakes the stream. A piece of keys is sent when both are exactly where the log ended when it was read.
-//! So the replica gets the keys between the right changes, and after the last piece, the stream continues without a gap.
+//! The replay never overtakes the stream. A chunk of keys is sent when both are exactly where the log ended when it was read.
+//! So the replica gets the keys between the right changes, and after the last chunk, the stream continues without a gap.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -61,7 +61,7 @@ pub struct Replay {
     keys_known_at: LogOffset,
     /// Memory left for further diverged keys, in bytes.
     budget: usize,
-    /// Pieces that wait for the changes before them.
+    /// Chunks that wait for the changes before them.
     chunks: VecDeque<(PartitionId, SnapshotChunk, Deferred)>,
     /// The steps so far, for as long as they may still become one batch (G6).
     withheld: Option<Vec<u8>>,
@@ -124,7 +124,7 @@ impl Replay {
             .collect()
     }
 
-    /// Returns the offset at which the stream has to wait for the next piece.
+    /// Returns the offset at which the stream has to wait for the next chunk.
     pub(crate) fn next_chunk_at(&self) -> Option<LogOffset> {
         self.chunks.front().map(|(_, chunk, _)| chunk.at)
     }
@@ -228,7 +228,7 @@ impl Replay {
         });
     }
 
-    /// Reads a piece of as many partitions as fit into a batch, so that they wait for the log together.
+    /// Reads a chunk of as many partitions as fit into a batch, so that they wait for the log together.
     fn read_chunks(&mut self) {
         let mut bytes = 0;
         for (id, replica) in &mut self.replicas {
@@ -250,7 +250,7 @@ impl Replay {
         }
     }
 
-    /// Appends the steps of a piece. Returns whether they finish its partition.
+    /// Appends the steps of a chunk. Returns whether they finish its partition.
     fn put_chunk(
         &mut self,
         id: PartitionId,

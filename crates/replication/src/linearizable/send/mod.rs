@@ -1,7 +1,11 @@
-//! Sends this node's log to one peer: the terms that it has begun, and its changes in them. In between, it resynchronizes
-//! copies of the peer that differ: from the log if `resync/` can, or else by filling them.
+//! Sends this node's log to one peer: the terms that it has begun, and its changes in them. In between, it resynchronizes the
+//! peer's replicas that differ (R7): from the log if `resync/` can, or else by a snapshot transfer.
 //!
-//! The log is the queue, so a slow peer costs no memory. A copy is filled in the order of the log, too: a piece is read
+//! This is the leader's side of a write's replication. `Sending::follow` tails the log and sends batches, which `follow/`
+//! applies, logs and acknowledges at the peer. [`Replication::followed`] records the acknowledged offset, and `commit/` wakes
+//! the replies for which that completes a quorum.
+//!
+//! The log is the queue, so a slow peer costs no memory. A snapshot is sent in the order of the log, too: each chunk is read
 //! under the lock of its partition, and sent behind all records that were there by then. So the peer sees each key at one
 //! moment, and every later change of it after that.
 
@@ -43,7 +47,7 @@ const SMALL_BYTES: usize = 32 * 1024;
 
 /// Follows the log for a peer, for as long as the process lives.
 pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
-    let mut first_told = HashMap::new();
+    let mut first_reported = HashMap::new();
     let mut sound_from = LogOffset::ZERO;
     loop {
         let changed = peer.linearizable.changed();
@@ -51,7 +55,8 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
             None => changed.await,
             Some(link) => {
                 replication.tell_leading(&peer);
-                let Err(ended) = open(&replication, &peer, link, &mut first_told, sound_from).await;
+                let Err(ended) =
+                    open(&replication, &peer, link, &mut first_reported, sound_from).await;
                 if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
                     tracing::error!(peer = %peer.id, %error, "the write-ahead log is damaged: the peer gets a full resynchronization instead");
                     sound_from = sendable(replication.engine.log());
@@ -67,7 +72,7 @@ async fn open(
     replication: &Arc<Replication>,
     peer: &Arc<Peer>,
     link: Arc<Link>,
-    first_told: &mut HashMap<Incarnation, LogOffset>,
+    first_reported: &mut HashMap<Incarnation, LogOffset>,
     sound_from: LogOffset,
 ) -> Result<std::convert::Infallible, Ended> {
     let Some(incarnation) = replication.incarnation() else {
@@ -80,13 +85,13 @@ async fn open(
     let answer = link
         .call(Service::Changes, &incarnation.0.to_le_bytes())
         .await?;
-    let (mut followed, news) = linearizable::read_acknowledgement(&answer)?;
+    let (mut followed, statuses) = linearizable::read_acknowledgement(&answer)?;
     let log = replication.engine.log();
-    // The first offset that the peer tells is from earlier runs of this node.
-    let earlier = *first_told.entry(incarnation).or_insert(followed);
+    // The first offset that the peer reports is from earlier runs of this node.
+    let earlier = *first_reported.entry(incarnation).or_insert(followed);
     if log.started_at() < followed && followed <= earlier {
-        // This node has lost the end of its log, and new records have the same places: the peer may have none of them. With
-        // another incarnation, it can tell again.
+        // This node's WAL has lost its tail and reused those offsets, so the peer may have none of the new records. Resend from
+        // the restart, and take a new incarnation, under which the peer's offsets are unambiguous again.
         followed = log.started_at();
         replication.log_lost.notify_one();
     }
@@ -97,7 +102,7 @@ async fn open(
     let from = from.min(log.appended());
     let oldest = replication.engine.oldest_for_peer(followed).max(sound_from);
     let gap = from < oldest || followed > log.appended();
-    replication.compare_copies(peer, &news, if gap { LogOffset::MAX } else { followed });
+    replication.compare_replicas(peer, &statuses, if gap { LogOffset::MAX } else { followed });
     peer.lacks.begin_again();
     peer.linearizable.replies.begin_stream();
     peer.linearizable.acknowledge(followed.min(from));
@@ -158,7 +163,7 @@ struct Sending<'a> {
     resync_answers: Option<u64>,
     flow_control: FlowControl,
     snapshot_transfer: Option<SnapshotTransfer>,
-    /// A piece that was read, and is sent behind the records before it.
+    /// A snapshot chunk that was read, and is sent behind the records before it.
     chunk: Option<SnapshotChunk>,
     /// When the next batch is due if the peer is spare; `None` after a large one.
     paused_until: Option<Instant>,
@@ -257,16 +262,19 @@ impl Sending<'_> {
         }
     }
 
-    /// Takes up the latest request for a read index. Returns whether the peer was sent all that its answer has to follow (F1).
+    /// Takes up the latest request for a read index. Returns whether the answer is due: it must follow all that was logged
+    /// before the request, so that a read sees every write that was acknowledged before it arrived (F1).
     fn is_read_index_due(&mut self, sent: LogOffset) -> bool {
         let latest = self.peer.linearizable.read_request.load(Acquire);
         if self.read_index_at.is_none() && latest > self.read_request {
             self.read_request = latest;
             let engine = &self.replication.engine;
-            let (locked, unlocked_at) = engine.with_active_intents();
-            // No client has seen more, since no other replica can have it. But a transaction counts from before it is logged (F6).
+            let (with_active_intents, unlocked_at) = engine.with_active_intents();
+            // No client has seen more, since no other replica can have it. But a distributed transaction counts from before it
+            // is logged, so the answer also follows what earlier intents have logged, and permits no reads where one is active
+            // (F6).
             self.read_index_at = Some(sendable(engine.log()).max(unlocked_at));
-            self.read_index_locked = locked;
+            self.read_index_locked = with_active_intents;
         }
         // Before it is caught up, the peer may not know that it has missed changes.
         self.sent_before.is_none() && self.read_index_at.is_some_and(|at| at <= sent)
@@ -378,23 +386,21 @@ impl Sending<'_> {
         self.send(body, end, about, true).await
     }
 
-    /// Tells the peer that it has all that earlier connections have brought, and in which terms. Only a term that goes on
-    /// makes a short copy whole (R11): the log may have been skipped for others, and has nothing of their successors.
+    /// Tells the peer that it has all that earlier connections have brought, and in which terms. Possible log loss ends only
+    /// when an active leader has resent everything (R11), so terms that are over are left out: their part of the log may have
+    /// been skipped, and it has nothing of their successors.
     async fn tell_caught_up(&mut self, end: LogOffset) -> Result<(), Ended> {
         self.sent_before = None;
         let mut body = Vec::new();
         linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);
-        let snapshot_transfer = self
-            .snapshot_transfer
-            .as_ref()
-            .map(|snapshot_transfer| snapshot_transfer.partition);
+        let in_transfer = self.snapshot_transfer.as_ref().map(|it| it.partition);
         for (partition, route) in self.replication.routes().partitions() {
             let (term, leads) = self.replication.engine.store().voted_term(partition);
             let is_sent = route.all_holders() & self.peer.bit() != 0
                 && self.replication.linearizable.leaders.started_at(partition) <= end;
-            // For a copy that is being filled, this would say that the last piece is in.
-            if leads && is_sent && snapshot_transfer != Some(partition) {
-                Item::Filled(partition, Position::new(term, end)).put(&mut body);
+            // A replica that is receiving a snapshot would take this for the end of the transfer.
+            if leads && is_sent && in_transfer != Some(partition) {
+                Item::SnapshotEnd(partition, Position::new(term, end)).put(&mut body);
             }
         }
         let about = About {
@@ -475,7 +481,7 @@ impl Sending<'_> {
 }
 
 impl Replication {
-    /// A peer has acknowledged changes, or tells of its copies.
+    /// Handles a peer's acknowledgement: the offset that it has reached, and the statuses of replicas that have changed.
     pub(crate) fn followed(self: &Arc<Self>, peer: &Arc<Peer>, body: &[u8]) {
         if body.is_empty() {
             // It has a part of a batch.
@@ -483,15 +489,15 @@ impl Replication {
             return peer.linearizable.notify();
         }
         match linearizable::read_acknowledgement(body) {
-            Ok((offset, news)) => {
-                // In this order: what it lacks does not count as acknowledged.
-                for news in news {
-                    self.hear_of_copy(peer, news);
+            Ok((offset, statuses)) => {
+                // Statuses first: the offset must not commit a change at a replica that is out of sync (R5).
+                for status in statuses {
+                    self.handle_replica_status(peer, status);
                 }
-                let is_news = peer.linearizable.acknowledge(offset);
+                let has_advanced = peer.linearizable.acknowledge(offset);
                 peer.linearizable.answered();
                 (self.waiters.batching_delay).acknowledged(&self.peers, peer, offset);
-                if is_news {
+                if has_advanced {
                     self.waiters.marks_moved();
                     let (routes, peers) = (self.routes(), self.peers.load());
                     let members = peers.iter().skip(1).filter(|peer| {
@@ -511,8 +517,8 @@ impl Replication {
         }
     }
 
-    /// Drops the partitions that this node no longer has to fill for a peer. The peer confirms no filling whose term has
-    /// ended, or whose partition has moved away from it.
+    /// Drops the partitions that this node no longer has to resynchronize for a peer. The peer confirms no resynchronization
+    /// whose term has ended, or whose partition has moved away from it.
     pub(crate) fn review_lacking(&self) {
         for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
             for partition in self.engine.store().ids() {
@@ -526,7 +532,8 @@ impl Replication {
     /// Forgets that a peer lacks a partition, unless its acknowledgements could then commit a change. Returns whether it did.
     fn forget_if_obsolete(&self, peer: &Peer, partition: PartitionId) -> bool {
         let (leaders, routes) = (&self.linearizable.leaders, self.routes());
-        let is_led = self.engine.store().voted_term(partition).1 || leaders.is_releasing(partition);
+        let (_, leads) = self.engine.store().voted_term(partition);
+        let is_led = leads || leaders.is_releasing(partition);
         let route = routes.route(partition);
         // In a term that began with other replicas, a change may still wait for this one.
         let has_left =
@@ -540,51 +547,53 @@ impl Replication {
         true
     }
 
-    /// Finds out in which partitions a peer is not in step that has followed the log up to there, and tells how its copies
-    /// stand. Terms that have begun since come with the log.
-    fn compare_copies(&self, peer: &Peer, news: &[ReplicaStatus], followed: LogOffset) {
+    /// Finds the partitions in which a peer is out of sync when its stream begins, from the statuses that it reports and the
+    /// offset that it has `followed` the log to. Terms that have begun since come with the log.
+    fn compare_replicas(&self, peer: &Peer, statuses: &[ReplicaStatus], followed: LogOffset) {
         let routes = self.routes();
         for (partition, route) in routes.partitions() {
             let is_held = route.all_holders() & peer.bit() != 0;
             if !is_held || self.linearizable.leaders.started_at(partition) > followed {
                 continue;
             }
-            let copy = self.engine.replica_of(partition);
-            if !copy.leads() && !self.linearizable.leaders.is_releasing(partition) {
+            let replica = self.engine.replica_of(partition);
+            if !replica.leads() && !self.linearizable.leaders.is_releasing(partition) {
                 continue;
             }
-            let told = news.iter().find(|news| news.partition == partition);
-            let told = told.filter(|_| followed < LogOffset::MAX);
-            match told {
-                Some(news) if news.voted_term >= copy.voted_term() => {
-                    self.hear_of_copy(peer, *news)
+            let reported = statuses.iter().find(|it| it.partition == partition);
+            let reported = reported.filter(|_| followed < LogOffset::MAX);
+            match reported {
+                Some(status) if status.voted_term >= replica.voted_term() => {
+                    self.handle_replica_status(peer, *status)
                 }
                 _ => peer.lacks.insert(partition),
             }
         }
     }
 
-    pub(crate) fn hear_of_copy(&self, peer: &Peer, news: ReplicaStatus) {
-        if news.partition.index() >= self.routes().topology.placements.len() {
+    /// Handles the status of a peer's replica. A leader steps down when it learns of a higher term (R6). Otherwise, the replica
+    /// counts for commits only while it is in sync (R5), and is resynchronized if it is not (R7).
+    pub(crate) fn handle_replica_status(&self, peer: &Peer, status: ReplicaStatus) {
+        if status.partition.index() >= self.routes().topology.placements.len() {
             return;
         }
-        let copy = self.engine.replica_of(news.partition);
+        let replica = self.engine.replica_of(status.partition);
         let leaders = &self.linearizable.leaders;
-        if !copy.leads() && !leaders.is_releasing(news.partition)
-            || news.voted_term < copy.voted_term()
+        if !replica.leads() && !leaders.is_releasing(status.partition)
+            || status.voted_term < replica.voted_term()
         {
             return;
         }
-        if news.voted_term > copy.voted_term() {
+        if status.voted_term > replica.voted_term() {
             coterie_base::test_hooks::inject_bug!(IgnoresHigherTerm, return);
-            leaders.refuse(news.partition);
-            (self.linearizable.elections).note_deposed(news.partition, news.voted_term);
-            self.give_up(news.partition, news.voted_term);
-        } else if news.in_sync {
-            peer.lacks.remove(news.partition);
+            leaders.refuse(status.partition);
+            (self.linearizable.elections).note_deposed(status.partition, status.voted_term);
+            self.give_up(status.partition, status.voted_term);
+        } else if status.in_sync {
+            peer.lacks.remove(status.partition);
             self.waiters.marks_moved();
         } else {
-            peer.lacks.insert(news.partition);
+            peer.lacks.insert(status.partition);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Sends all keys of a partition to a peer, piece by piece, within its log stream.
+//! Sends a snapshot of a partition to a peer, chunk by chunk, within its log stream.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,27 +16,27 @@ use super::Sending;
 use crate::streams::outflow::Ended;
 use crate::wire::linearizable::{self, About, Item};
 
-/// Bytes under way up to which another piece of a copy is sent: changes wait behind it.
+/// Bytes under way up to which another snapshot chunk is sent: changes wait behind it.
 const CHUNKS_BYTES: usize = 512 * 1024;
-/// Room in a batch for what comes with a piece.
+/// Room in a batch for what comes with a chunk.
 const CHUNK_MARGIN: usize = 1024;
 /// Pause after a value on disk could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// A copy of the peer that is being filled.
+/// The leader's state of the snapshot transfer to one of the peer's replicas.
 pub(super) struct SnapshotTransfer {
     pub partition: PartitionId,
     term: Term,
-    /// Where the next piece begins.
+    /// Where the next chunk begins: a database, and a position among its keys.
     next: (DatabaseId, u64),
-    /// Keys of the current piece that are not in its block. The stream waits until it has sent them.
+    /// Keys of the current chunk that are not in its block. The stream waits until it has sent them.
     deferred: Option<Deferred>,
     pub retry_at: Option<Instant>,
     _announced: Arc<()>,
 }
 
 impl Sending<'_> {
-    /// Reads the next piece of a copy that the peer lacks, unless much is under way.
+    /// Reads the next chunk of a partition that the peer lacks, unless much is under way.
     pub(super) async fn read_chunk(&mut self) {
         if let Some(snapshot_transfer) = &mut self.snapshot_transfer {
             snapshot_transfer
@@ -78,29 +78,25 @@ impl Sending<'_> {
         }
     }
 
-    /// Returns the next copy to fill, of those whose partitions are not being handed over.
+    /// Returns the next snapshot transfer, for a partition that is not being handed over.
     fn next_snapshot_transfer(&self) -> Option<SnapshotTransfer> {
-        self.peer
-            .lacks
-            .unfilled()
-            .into_iter()
-            .find_map(|partition| {
-                let (term, leads) = self.replication.engine.store().voted_term(partition);
-                let is_next = leads
-                    && self.resync.has_failed(partition, term)
-                    && !self.replication.forget_if_obsolete(self.peer, partition);
-                is_next.then(|| SnapshotTransfer {
-                    partition,
-                    term,
-                    next: (DatabaseId(0), 0),
-                    deferred: None,
-                    retry_at: None,
-                    _announced: self.replication.engine.announce_snapshot_transfer(),
-                })
+        self.peer.lacks.unsent().into_iter().find_map(|partition| {
+            let (term, leads) = self.replication.engine.store().voted_term(partition);
+            let is_next = leads
+                && self.resync.has_failed(partition, term)
+                && !self.replication.forget_if_obsolete(self.peer, partition);
+            is_next.then(|| SnapshotTransfer {
+                partition,
+                term,
+                next: (DatabaseId(0), 0),
+                deferred: None,
+                retry_at: None,
+                _announced: self.replication.engine.announce_snapshot_transfer(),
             })
+        })
     }
 
-    /// Adds the next deferred keys to the block of a piece. If they are unreadable, all of the piece is taken again later.
+    /// Adds the next deferred keys to the block of a chunk. If they are unreadable, the whole chunk is read again later.
     async fn read_deferred(
         &mut self,
         snapshot_transfer: &mut SnapshotTransfer,
@@ -139,7 +135,7 @@ impl Sending<'_> {
         }
     }
 
-    /// Returns a batch with the block of a piece, which it takes out.
+    /// Returns a batch with the block of a chunk, which it takes out.
     async fn begin_chunk_batch(
         &mut self,
         (partition, term): (PartitionId, Term),
@@ -151,7 +147,7 @@ impl Sending<'_> {
         );
         linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);
         if (chunk.database, chunk.from) == (DatabaseId(0), 0) {
-            Item::Fill(partition, term).put(&mut body);
+            Item::SnapshotBegin(partition, term).put(&mut body);
             let mut modes = Vec::new();
             self.replication
                 .engine
@@ -220,8 +216,8 @@ impl Sending<'_> {
                 effects: operations,
             };
             executed.put(&mut body);
-            Item::Filled(partition, Position::new(term, chunk.position.end)).put(&mut body);
-            self.peer.lacks.filled(partition);
+            Item::SnapshotEnd(partition, Position::new(term, chunk.position.end)).put(&mut body);
+            self.peer.lacks.note_sent(partition);
             self.resync.forget(partition);
             counters.full.fetch_add(1, Relaxed);
             counters.bytes.fetch_add(operations.len() as u64, Relaxed);
