@@ -76,7 +76,7 @@ impl Plan {
         // A cluster stores its settings itself.
         if !self.outcome.restored.is_empty() && destination.is_single_server() {
             eprintln!(
-                "Run CONFIG REWRITE, so that the server has the restored settings at its next start."
+                "The server forgets the restored settings at its next start, unless you run CONFIG REWRITE or add them to its configuration file."
             );
         }
         Ok(self.outcome)
