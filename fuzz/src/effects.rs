@@ -86,9 +86,9 @@ fn apply(changes: &[Change<'_>]) {
                     .map(|entry| value(entry, 0))
             };
             let before = read(&partition);
-            let aside = partition.save_undo_image(database, effect, version);
+            let undo_image = partition.save_undo_image(database, effect, version);
             partition.apply(database, effect, version, &access);
-            partition.undo(database, key, aside);
+            partition.undo(database, key, undo_image);
             assert_eq!(read(&partition), before, "{effect:?} is not undone");
         }
         partition.apply(database, effect, version, &access);

@@ -138,9 +138,9 @@ fn directory_with(mut segments: &mut [u8]) -> tempfile::TempDir {
 
 fn data(engine: &Engine) -> Contents {
     let mut all = Contents::new();
-    engine
-        .store()
-        .look_at_all(PARTITION, &mut |mode| all.extend(contents(mode, NOW_MS)));
+    engine.store().look_at_all(PARTITION, &mut |subpartition| {
+        all.extend(contents(subpartition, NOW_MS))
+    });
     all
 }
 

@@ -60,7 +60,7 @@ const LENIENT: [Codec; 15] = [
     |body| {
         linearizable::read_acknowledgement(body)
             .ok()
-            .map(|(end, news)| linearizable::acknowledgement(end, &news))
+            .map(|(end, statuses)| linearizable::acknowledgement(end, &statuses))
     },
     |body| Some(ClientTopology::decode(body).ok()?.encode()),
     |body| StartBody::decode(body).map(|start| written(|out| start.encode(out))),

@@ -83,7 +83,7 @@ impl Fixture {
         }
     }
 
-    /// Returns nodes that have executed the seeds of [`COMMANDS`]: alone, and as a replica that merges.
+    /// Returns nodes that have executed the seeds of [`COMMANDS`]: alone, and as an eventually consistent replica.
     pub fn samples() -> impl Iterator<Item = Fixture> {
         let scripts = (COMMANDS.seeds)().into_iter();
         scripts.flat_map(|script| {
@@ -91,24 +91,24 @@ impl Fixture {
             for words in requests_in(&script).iter().take_while(|it| !it.is_empty()) {
                 alone.call(words);
             }
-            let eventual = alone.merging_copy();
+            let eventual = alone.eventual_replica();
             [alone, eventual]
         })
     }
 
-    /// Returns a replica that merges, with the changes that this node has made to keys. Without a cluster to route them, it
-    /// would refuse commands.
-    fn merging_copy(&self) -> Fixture {
-        let copy = Fixture::new();
-        let (engine, all) = (&copy.node.engine, (0..16).map(DatabaseId).collect());
+    /// Returns an eventually consistent replica, with the changes that this node has made to keys. Without a cluster to route
+    /// them, it would refuse commands.
+    fn eventual_replica(&self) -> Fixture {
+        let replica = Fixture::new();
+        let (engine, all) = (&replica.node.engine, (0..16).map(DatabaseId).collect());
         engine.store().set_incarnation(Incarnation(1));
         (engine.store().lock(PARTITION)).change_over(all, Carry::AsWritten);
-        let (mut moment, mut payload) = (copy.node.moment(&Config::default()), Vec::new());
+        let (mut moment, mut payload) = (replica.node.moment(&Config::default()), Vec::new());
         let mut changes = 0;
         self.records(self.node.engine.log().started_at(), |record| {
             let effects = Effects::new(record.database, record.payload);
             for (database, effect) in effects.filter(|_| record.kind == EFFECTS).flatten() {
-                let needs_order = matches!(
+                let is_linearizable_only = matches!(
                     effect,
                     Effect::BlockSet { .. }
                         | Effect::RangeDelete { .. }
@@ -116,7 +116,7 @@ impl Fixture {
                         | Effect::Copy { .. }
                         | Effect::Rename { .. }
                 );
-                let Some(key) = effect.key().filter(|_| !needs_order) else {
+                let Some(key) = effect.key().filter(|_| !is_linearizable_only) else {
                     continue;
                 };
                 moment.database = database;
@@ -126,7 +126,7 @@ impl Fixture {
             }
         });
         assert!(changes > 0, "a seed changes nothing");
-        copy
+        replica
     }
 
     /// Drops all keys, the session and old segments.

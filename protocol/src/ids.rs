@@ -125,8 +125,8 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Number of one incarnation of a node's data: the tie-break between equal versions. 0 is a node that has not joined a
-/// cluster yet.
+/// Number that identifies one lifetime of a node's data, and breaks ties between equal versions. 0 is a node that has not
+/// joined a cluster yet.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -1,4 +1,4 @@
-//! Sparse arrays, and the logic of the `AR*` commands.
+//! Sparse arrays, and the logic of the `AR*` commands. `README.md` describes their design.
 //!
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!

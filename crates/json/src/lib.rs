@@ -1,4 +1,4 @@
-//! JSON documents, JSONPath and the JSON commands.
+//! JSON documents, JSONPath and the JSON commands. `README.md` describes their formats, memory and work budget.
 //!
 //! This crate is internal. It must not know of the store, the log, locks or connections: a command gets its documents,
 //! and returns its changes.

@@ -27,7 +27,7 @@ pub fn checksum_of_copy(
         return Ok(None);
     }
     let checksum = match entry.kind() {
-        // A stream that replicas merge can have attributes that no client sees, such as those of a deleted group.
+        // An eventually consistent stream can have attributes that no client sees, such as those of a deleted group.
         Kind::Stream => {
             let mut hash = hash_of_name(database, entry);
             hash.update(&entry.expire_at().unwrap_or(u64::MAX).to_le_bytes());

@@ -1,5 +1,4 @@
-//! Format of `FUNCTION DUMP`: for each library the byte 245 and its code as a string, then the footer of
-//! [`rdb`].
+//! Format of `FUNCTION DUMP`: for each library the byte 245 and its code as a string, then the footer that `DUMP` has.
 
 use crate::Reader;
 

@@ -1,4 +1,4 @@
-//! Time series, and the logic of the `TS.*` commands.
+//! Time series, and the logic of the `TS.*` commands. `README.md` describes their design.
 //!
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!

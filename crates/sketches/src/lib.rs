@@ -1,4 +1,5 @@
 //! Bloom and cuckoo filters, count-min sketches, top-k lists and t-digests, and the logic of their commands.
+//! `README.md` has their formats, and the rules K1 to K6.
 //!
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!

@@ -1,5 +1,4 @@
-//! Partitions, keys and values in memory.
-//!
+//! Partitions, keys and values in memory. `README.md` describes their design.
 //! It must not know of commands, settings or connections, and it opens no file or socket.
 //!
 //! This crate is internal, and may change in any version.
@@ -87,7 +86,7 @@ pub struct Store {
     /// The node's incarnation plus one; 0 when it is not part of a cluster.
     incarnation: AtomicU32,
     counts: Counts,
-    /// For each partition, the highest term that its copy has promised, and in the highest bit whether this node leads.
+    /// For each partition, the highest term in which the local replica has voted, and in the highest bit whether this node leads.
     voted_term: Box<[AtomicU64]>,
     departed: Departed,
     logs_expiry: Arc<AtomicBool>,
@@ -98,10 +97,10 @@ pub struct Store {
 
 /// Read access to partitions. Each is locked for the duration of a call, unless all of them are locked already.
 pub trait View {
-    /// Calls `visit` with the half of a partition that has a database.
+    /// Calls `visit` with the subpartition that has a database.
     fn look(&self, id: PartitionId, database: DatabaseId, visit: &mut dyn FnMut(&Partition));
 
-    /// Calls `visit` with each half of a partition.
+    /// Calls `visit` with each subpartition of a partition.
     fn look_at_all(&self, id: PartitionId, visit: &mut dyn FnMut(&Partition));
 }
 
@@ -140,13 +139,13 @@ impl View for Store {
 
 #[derive(Default)]
 struct Counts {
-    /// Partitions with databases that merge.
+    /// Partitions with eventually consistent databases.
     eventual: AtomicUsize,
-    /// Times that a copy has changed its state or the term of its position.
+    /// Times that a replica has changed its state or the term of its position.
     transitions: AtomicU64,
 }
 
-/// Bit beside a promised term that tells that this node leads.
+/// Bit beside a voted term that is set if this node leads.
 const LEADS: u64 = 1 << 63;
 
 /// A lock that shares no cache line with its neighbours.
@@ -169,7 +168,7 @@ impl Account {
     }
 }
 
-/// A locked partition, of which it shows one half. Unlocking it updates the store's memory account, the partition's next
+/// A locked partition, of which it shows one subpartition. Unlocking it updates the store's memory account, the partition's next
 /// expiry and the queue of expired keys.
 pub struct PartitionGuard<'a> {
     subpartitions: MutexGuard<'a, Subpartitions>,
@@ -279,8 +278,7 @@ impl Store {
         self.layout.partition_of(Slot::of(key))
     }
 
-    /// Locks a partition, and shows the half whose changes have one order. Several partitions must be locked in ascending
-    /// order.
+    /// Locks a partition, and shows its linearizable subpartition. Several partitions must be locked in ascending order.
     pub fn lock(&self, id: PartitionId) -> PartitionGuard<'_> {
         self.lock_inline(id)
     }
@@ -304,7 +302,7 @@ impl Store {
     ) -> PartitionGuard<'a> {
         let noted = self.departed.noted();
         // Unlike `for`, this compiles to no loop.
-        (subpartitions.all_mut()).for_each(|mode| mode.observers.noted = noted);
+        (subpartitions.all_mut()).for_each(|it| it.observers.noted = noted);
         let before = measure(&subpartitions);
         PartitionGuard {
             subpartitions,
@@ -320,14 +318,14 @@ impl Store {
         }
     }
 
-    /// Locks a partition, and shows the half whose replicas merge.
+    /// Locks a partition, and shows its eventually consistent subpartition.
     pub fn lock_eventual(&self, id: PartitionId) -> PartitionGuard<'_> {
         let mut partition = self.lock(id);
         partition.show(ConsistencyMode::Eventual);
         partition
     }
 
-    /// Locks a partition, and shows the half that has a database.
+    /// Locks a partition, and shows the subpartition that has a database.
     #[inline]
     pub fn lock_for(&self, id: PartitionId, database: DatabaseId) -> PartitionGuard<'_> {
         let mut partition = self.lock(id);
@@ -335,12 +333,12 @@ impl Store {
         partition
     }
 
-    /// Returns the number of partitions in which replicas merge any database.
+    /// Returns the number of partitions that have an eventually consistent database.
     pub fn eventual_partitions(&self) -> u64 {
         self.counts.eventual.load(Ordering::Acquire) as u64
     }
 
-    /// Returns the highest term that a partition's copy has promised, and whether this node leads it. Does not lock the
+    /// Returns the highest term in which the local replica of a partition has voted, and whether it leads. Does not lock the
     /// partition, which a script may hold for long.
     #[inline]
     pub fn voted_term(&self, id: PartitionId) -> (Term, bool) {
@@ -351,13 +349,13 @@ impl Store {
         )
     }
 
-    /// Returns a number that grows whenever a copy changes its state, or the term of its position.
+    /// Returns a number that grows whenever a replica changes its state, or the term of its position.
     #[inline]
     pub fn transitions(&self) -> u64 {
         self.counts.transitions.load(Ordering::Acquire)
     }
 
-    /// Whether replicas merge any database.
+    /// Whether any database is eventually consistent.
     #[inline]
     pub fn has_eventual_databases(&self) -> bool {
         self.counts.eventual.load(Ordering::Acquire) > 0
@@ -374,13 +372,13 @@ impl Store {
         Some(Incarnation(number as u16))
     }
 
-    /// Sets the incarnation that stamps changes of databases whose replicas merge.
+    /// Sets the incarnation that stamps changes of eventually consistent databases.
     pub fn set_incarnation(&self, incarnation: Incarnation) {
         self.incarnation
             .store(u32::from(incarnation.0) + 1, Ordering::Release);
     }
 
-    /// Makes the node a replica that merges all databases, or a standalone one with `None`. For tests.
+    /// Makes the node a replica whose databases are all eventually consistent, or a standalone one with `None`. For tests.
     pub fn set_eventually_consistent(&self, incarnation: Option<Incarnation>) {
         let number = incarnation.map_or(0, |incarnation| u32::from(incarnation.0) + 1);
         self.incarnation.store(number, Ordering::Release);

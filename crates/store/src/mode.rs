@@ -1,11 +1,11 @@
 //! The consistency mode of a database.
 
-/// Half of a partition.
+/// The consistency mode of a database, which also selects its subpartition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum ConsistencyMode {
-    /// Databases whose changes have one order, which is all of them on a single node.
+    /// A leader orders all changes. On a standalone node, every database has this mode.
     #[default]
     Linearizable,
-    /// Databases whose replicas merge.
+    /// Any replica accepts changes, and merges those of the others.
     Eventual,
 }

@@ -1,4 +1,4 @@
-//! Vector sets, and the logic of their commands.
+//! Vector sets, and the logic of their commands. `README.md` describes their design.
 //!
 //! It must not know of the store, of locks on keys, or of the cluster.
 //!

@@ -117,9 +117,9 @@ impl<'a> DeliveryFrame<'a> {
             }
             DeliveryFrame::Watermarks(ref watermarks) => {
                 let mut out = vec![15, 0];
-                for &(partition, merges, before) in watermarks {
+                for &(partition, is_eventual, before) in watermarks {
                     out.extend_from_slice(&partition.0.to_le_bytes());
-                    out.push(merges.into());
+                    out.push(is_eventual.into());
                     out.extend_from_slice(&before.to_le_bytes());
                 }
                 out
@@ -187,8 +187,8 @@ impl<'a> DeliveryFrame<'a> {
                 let mut watermarks = Vec::new();
                 while !fields.0.is_empty() {
                     let partition = PartitionId(fields.u16()?);
-                    let merges = fields.u8().filter(|flag| *flag < 2)? == 1;
-                    watermarks.push((partition, merges, fields.u64()?));
+                    let is_eventual = fields.u8().filter(|flag| *flag < 2)? == 1;
+                    watermarks.push((partition, is_eventual, fields.u64()?));
                 }
                 DeliveryFrame::Watermarks(watermarks)
             }

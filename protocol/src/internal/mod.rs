@@ -99,7 +99,7 @@ pub enum Service {
     PubSub = 13,
     /// Changes to function libraries.
     Functions = 14,
-    /// Leaders of partitions: promises and leases.
+    /// Leaders of partitions: votes and leases.
     Order = 15,
     /// The log of a leader, and its acknowledgements.
     Changes = 16,

@@ -77,7 +77,7 @@ mod tests {
         }
 
         #[test]
-        fn fuzz_units(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn fuzz_transaction_requests(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = TransactionRequest::decode(&bytes);
         }
     }

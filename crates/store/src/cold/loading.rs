@@ -225,7 +225,8 @@ impl Partition {
         }
     }
 
-    /// The same for an entry on its way to the merging half. Only strings are stubs there, so a damaged one becomes a string.
+    /// The same for an entry on its way to the eventually consistent subpartition. Only strings are stubs there, so a damaged
+    /// one becomes a string.
     pub(crate) fn require_to_merge(&self, entry: &mut Entry) {
         let loaded = match entry.is_stub() {
             true => (entry.read_value(self.source(), self.seed, Wait::Required))

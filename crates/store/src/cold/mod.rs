@@ -1,7 +1,8 @@
 //! Cold values: those on disk or compressed, whose entries are stubs.
 //!
 //! A read *loads* a stub, which keeps its address, so that the value can be dropped again without a write. A change of the
-//! value *promotes* it to an ordinary entry. Bytes on disk come from a [`ColdSource`], since the store does no I/O.
+//! value *promotes* it to an ordinary entry. Bytes on disk come from a [`ColdSource`](crate::value::cold::ColdSource), since
+//! the store does no I/O.
 
 mod checkpoint;
 mod chunks;

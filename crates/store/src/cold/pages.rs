@@ -13,7 +13,7 @@ use crate::value::collection::{Bounds, Collection};
 use crate::value::stub::damaged;
 use crate::{Entry, Partition, PartitionGuard, Parts, Store};
 
-/// Memory above which a list or stream goes by page.
+/// Memory above which a list or stream is spilled page by page.
 const LONG_BYTES: usize = 1 << 20;
 
 impl Entry {

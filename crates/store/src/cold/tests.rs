@@ -224,7 +224,7 @@ fn a_lost_hash_that_begins_to_merge_is_repaired_and_deletes_nothing() {
             let keyspace = is_switch.then(|| partition.take_keyspace(DATABASE).unwrap());
             partition.set_eventually_consistent(true);
             if let Some(keyspace) = keyspace {
-                partition.take_in(DATABASE, keyspace, Some(Version::new(9, 0)));
+                partition.adopt_database(DATABASE, keyspace, Some(Version::new(9, 0)));
             }
             partition
         });

@@ -301,7 +301,7 @@ pub fn encode_stamp(stamp: Stamp, out: &mut Vec<u8>) {
 }
 
 /// The incarnation of logged expiries. To earlier versions they are ordinary deletions. No other stamp may have it: those of nodes
-/// are lower, and the highest incarnations occur in the states of merged keys.
+/// are lower, and the highest incarnations occur in the states of eventually consistent keys.
 pub const EXPIRY: Incarnation = Incarnation(coterie_protocol::internal::request_id::CLIENT_ORIGIN);
 
 /// Begins a payload whose effects delete keys and hash fields that had expired at a version.
@@ -314,7 +314,7 @@ fn zigzag(value: i64) -> u64 {
     (value << 1 ^ value >> 63) as u64
 }
 
-/// Appends an incarnation. Payloads of replicated records begin with the incarnation that made them.
+/// Appends an incarnation. Payloads of replicated records begin with that of the node that made them.
 pub fn encode_incarnation(incarnation: Incarnation, out: &mut Vec<u8>) {
     out.put_number(incarnation.0.into());
 }

@@ -29,7 +29,7 @@ pub struct Effects<'a> {
     stamp: Stamp,
     /// Versions that markers have skipped since [`Effects::take_skipped`].
     skipped: u64,
-    /// The half of a partition that the effects are for, if it is known.
+    /// The consistency mode that the effects are for, if it is known.
     mode: Option<ConsistencyMode>,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Effects<'a> {
         }
     }
 
-    /// Counts effects as malformed that this half of a partition can't take.
+    /// Counts effects as malformed that are not valid in this consistency mode.
     pub fn of(self, mode: ConsistencyMode) -> Self {
         Effects {
             mode: Some(mode),
@@ -260,7 +260,7 @@ impl<'a> Effects<'a> {
                         let within = DatabaseId(u16::from_le_bytes(*within));
                         Effect::Copy { key, within, from }
                     } else if let Some(block) = effect.element_block() {
-                        // Whoever applies foreign effects has named their half. Most others only look at keys.
+                        // Whoever applies foreign effects has named their consistency mode. Most others only look at keys.
                         (self.mode.is_none() || block.is_valid()).then_some(effect)?
                     } else {
                         BlockView::checked(kind, block).map(|_| effect)?

@@ -88,7 +88,7 @@ pub struct OperationId {
     pub number: u64,
 }
 
-/// How an operation was executed, as earlier versions have noted it where replicas merge.
+/// How an operation was executed, as earlier versions have noted it in eventually consistent databases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct OperationKind {
     /// Whether a second node executed it, because the first did not answer.
@@ -175,7 +175,7 @@ pub enum Effect<'a> {
         /// When the key expires; `None` for never.
         expire_at: Option<u64>,
     },
-    /// An existing module value is edited. Not in replicated partitions.
+    /// An existing module value is edited. Only in linearizable databases.
     ModuleEdit {
         /// Type of the value.
         tag: Tag,
@@ -215,7 +215,7 @@ pub enum Effect<'a> {
         /// When the field expires.
         at: u64,
     },
-    /// An existing field of a hash expires at this time, or never. Not in replicated partitions.
+    /// An existing field of a hash expires at this time, or never. Only in linearizable databases.
     FieldExpireAt {
         /// The key.
         key: &'a [u8],
@@ -233,8 +233,7 @@ pub enum Effect<'a> {
         /// The element, as in [`Effect::ElementSet`].
         element: &'a [u8],
     },
-    /// Several elements are set, each as by [`Effect::ElementSet`] or [`Effect::FieldUntil`]. Not in replicated
-    /// partitions.
+    /// Several elements are set, each as by [`Effect::ElementSet`] or [`Effect::FieldUntil`]. Only in linearizable databases.
     BlockSet {
         /// Type of the collection.
         kind: Kind,
@@ -243,7 +242,7 @@ pub enum Effect<'a> {
         /// Neighbouring elements of a list or stream, packed as in memory, or else an [`ElementBlock`].
         block: &'a [u8],
     },
-    /// The key gets a copy of the value and expiry of another key of its partition. Not in replicated partitions.
+    /// The key gets a copy of the value and expiry of another key of its partition. Only in linearizable databases.
     Copy {
         /// The key.
         key: &'a [u8],
@@ -253,7 +252,7 @@ pub enum Effect<'a> {
         from: &'a [u8],
     },
     /// The key takes the value and expiry away from another key of its partition. It stands between a `Delete` of the key and
-    /// one of the other key, for readers that only ask which keys change. Not in replicated partitions.
+    /// one of the other key, for readers that only ask which keys change. Only in linearizable databases.
     Rename {
         /// The key.
         key: &'a [u8],
@@ -262,8 +261,8 @@ pub enum Effect<'a> {
         /// The other key.
         from: &'a [u8],
     },
-    /// All elements of a list, stream or sorted set within two bounds are deleted, and the key with the last one. Not
-    /// in replicated partitions.
+    /// All elements of a list, stream or sorted set within two bounds are deleted, and the key with the last one. Only in
+    /// linearizable databases.
     ///
     /// The bounds are not indices: a replay over a checkpoint that lacks the key sees only some of its elements.
     RangeDelete {
@@ -301,7 +300,7 @@ pub enum Effect<'a> {
         /// The lowest id that stays.
         below: [u8; 16],
     },
-    /// Total that the effect's incarnation has added to a counter since a base. Only in replicated partitions.
+    /// Total that the effect's incarnation has added to a counter since a base. Only in eventually consistent databases.
     Count {
         /// The key.
         key: &'a [u8],
@@ -325,8 +324,8 @@ pub enum Effect<'a> {
         /// What this change added to the total; 0 in states.
         delta: i64,
     },
-    /// A HyperLogLog sketch. Replicas merge sketches by keeping the larger value of each register. Only in replicated
-    /// partitions.
+    /// A HyperLogLog sketch. Replicas merge sketches by keeping the larger value of each register. Only in eventually
+    /// consistent databases.
     Sketch {
         /// The key.
         key: &'a [u8],
@@ -353,15 +352,15 @@ pub enum Effect<'a> {
     },
     /// Everything known of the key before this version is gone. Precedes a write to a key that is absent at its
     /// coordinator, because it expired or all replicas had forgotten it. A replica that still remembers an old value
-    /// that expired must not add the write to it. Only in replicated partitions.
+    /// that expired must not add the write to it. Only in eventually consistent databases.
     Anew {
         /// The key.
         key: &'a [u8],
-        /// The stable horizon, or the version after the latest change of a key that expired.
+        /// The GC watermark, or the version after the latest change of a key that expired.
         settled: Version,
     },
     /// Identifies the operation that made the preceding effects of its record, so that it is not executed again.
-    /// Changes no key. Only in ordered partitions; ignored in logs of earlier versions where replicas merge.
+    /// Changes no key. Only in linearizable databases. Those that earlier versions logged for the others are ignored.
     /// With a reserved origin, it stores the state of a distributed transaction instead (`linearizable/intents/mod.rs`).
     Operation {
         /// Key of the operation; the first if it has several.
@@ -441,7 +440,7 @@ impl<'a> Effect<'a> {
         )
     }
 
-    /// Whether this half of a partition can take the change.
+    /// Whether the change is valid in this consistency mode.
     fn suits(&self, mode: ConsistencyMode) -> bool {
         match self {
             Effect::PutPadded { .. }

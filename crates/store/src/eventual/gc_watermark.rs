@@ -1,4 +1,4 @@
-//! The stable horizon of a replicated partition, and the collection of tombstones below it (I6).
+//! The garbage-collection (GC) watermark of an eventually consistent partition, and the removal of tombstones below it (I6).
 
 use coterie_protocol::{DatabaseId, Version};
 
@@ -12,36 +12,36 @@ impl Partition {
     pub fn gc_watermark(&self) -> Version {
         self.merge_state
             .as_ref()
-            .map_or(Version::ZERO, |merge_state| merge_state.horizon())
+            .map_or(Version::ZERO, |merge_state| merge_state.watermark())
     }
 
     /// Returns whether this replica is known to get every deletion after a version, even if it has moved here.
     pub fn sees_deletions_after(&self, version: Version) -> bool {
-        let first = self.merge_state.as_ref().and_then(|it| it.first_horizon);
+        let first = self.merge_state.as_ref().and_then(|it| it.first_watermark);
         first.is_some_and(|first| first <= version)
     }
 
-    /// Raises the stable horizon and forgets deletions at or before it. From then on, a late change from at or before
-    /// the horizon is discarded if it concerns an unknown key or element. This replica stamps nothing at or before the
-    /// horizon any more. No other replica may do so either, so a horizon must not exceed the earliest of the replicas'
+    /// Raises the GC watermark and forgets deletions at or before it. From then on, a late change from at or before
+    /// the watermark is discarded if it concerns an unknown key or element. This replica stamps nothing at or before the
+    /// watermark any more. No other replica may do so either, so a watermark must not exceed the earliest of the replicas'
     /// clocks.
-    pub fn set_gc_watermark(&mut self, horizon: Version) {
-        self.clock.observe(horizon);
+    pub fn set_gc_watermark(&mut self, watermark: Version) {
+        self.clock.observe(watermark);
         if let Some(merge_state) = self
             .merge_state
             .as_mut()
-            .filter(|_| horizon > Version::ZERO)
+            .filter(|_| watermark > Version::ZERO)
         {
-            merge_state.first_horizon.get_or_insert(horizon);
+            merge_state.first_watermark.get_or_insert(watermark);
         }
         if let Some(merge_state) = &mut self.merge_state
-            && merge_state.raise_watermark(horizon)
+            && merge_state.raise_watermark(watermark)
         {
             self.collect();
         }
     }
 
-    /// Holds or releases tombstones. A checkpoint holds them while it walks the partition; the horizon waits until they
+    /// Holds or releases tombstones. A checkpoint holds them while it walks the partition; the watermark waits until they
     /// are released.
     pub fn hold_tombstones(&mut self, held: bool) {
         if let Some(merge_state) = &mut self.merge_state
@@ -55,9 +55,9 @@ impl Partition {
         let Some(merge_state) = &self.merge_state else {
             return;
         };
-        // Removes everything that expired before the horizon first. All replicas then forget the same keys, whether or
+        // Removes everything that expired before the watermark first. All replicas then forget the same keys, whether or
         // not a lookup had already removed them.
-        let expired_by = merge_state.horizon().millis();
+        let expired_by = merge_state.watermark().millis();
         for database in self.databases() {
             self.take_out_expired(database, expired_by);
         }
@@ -69,11 +69,11 @@ impl Partition {
             let is_over = |entry: &Entry| {
                 let fields_are = entry
                     .collection()
-                    .is_none_or(|collection| collection.is_over(context.horizon));
-                entry.version() <= context.horizon && fields_are && {
+                    .is_none_or(|collection| collection.is_over(context.watermark));
+                entry.version() <= context.watermark && fields_are && {
                     let expiry = entry.metadata().and_then(|metadata| metadata.expiry);
                     let at = expiry.and_then(|(_, at)| at);
-                    at.is_none_or(|at| at < context.horizon.millis())
+                    at.is_none_or(|at| at < context.watermark.millis())
                 }
             };
             let beside = self.merge_state.as_ref().and_then(|r| r.get(database));
@@ -107,12 +107,12 @@ impl Partition {
         }
     }
 
-    /// Forgets a key that a replica at this horizon does not know, if the latest change known here is not after the
-    /// horizon: the other replica has collected the key already, this one has not.
-    pub fn forget_settled(&mut self, database: DatabaseId, key: &[u8], horizon: Version) {
+    /// Forgets a key that a replica at this watermark does not know, if the latest change known here is not after the
+    /// watermark: the other replica has collected the key already, this one has not.
+    pub fn forget_settled(&mut self, database: DatabaseId, key: &[u8], watermark: Version) {
         let known = self.known(database, key);
         let is_settled =
-            known.is_some_and(|(entry, _)| latest_of(entry).max(entry.version()) <= horizon);
+            known.is_some_and(|(entry, _)| latest_of(entry).max(entry.version()) <= watermark);
         let hash = self.hash(key);
         if is_settled
             && let Some((entry, is_live)) = self.take(database, key, hash)

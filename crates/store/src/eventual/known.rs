@@ -1,4 +1,4 @@
-//! Reads the state of a replicated partition for other replicas: key states, digests, and scans of everything known.
+//! Reads the state of an eventually consistent partition for other replicas: key states, digests, and scans of everything known.
 
 use coterie_protocol::{DatabaseId, Stamp};
 

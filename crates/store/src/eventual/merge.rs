@@ -1,4 +1,4 @@
-//! Merges changes into a replicated partition.
+//! Merges changes into an eventually consistent partition.
 
 use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 
@@ -14,15 +14,15 @@ use crate::value::entry::Entry;
 use crate::value::state::{KeyState, began_anew, latest_of, next_field_part, next_part};
 
 impl Partition {
-    /// Whether the partition is replicated.
+    /// Whether the partition is eventually consistent.
     pub fn is_eventually_consistent(&self) -> bool {
         self.merge_state.is_some()
     }
 
-    /// Turns replication on or off, which walks all keys once. When it is turned on, existing data is attributed to
+    /// Turns eventual consistency on or off, which walks all keys once. When it is turned on, existing data is attributed to
     /// `Incarnation(0)`. When it is turned off, tombstones are dropped.
-    pub fn set_eventually_consistent(&mut self, replicated: bool) {
-        if replicated == self.is_eventually_consistent() {
+    pub fn set_eventually_consistent(&mut self, is_eventual: bool) {
+        if is_eventual == self.is_eventually_consistent() {
             return;
         }
         let mut merge_state = Box::new(MergeState::new(self.seed));
@@ -38,7 +38,7 @@ impl Partition {
                 }
                 let key = entry.key().to_vec();
                 let hash = self.hash(&key);
-                let entry = if replicated {
+                let entry = if is_eventual {
                     let state = KeyState::adopt(entry, Incarnation::default(), self.seed);
                     merge_state.change_tree(database, &key, Sums::default(), state.sums(context));
                     state.into_entry(&key, context).map(|(entry, _)| entry)
@@ -53,7 +53,7 @@ impl Partition {
         if let Some(old) = self.merge_state.take() {
             self.allocated_bytes -= old.allocated_bytes();
         }
-        if replicated {
+        if is_eventual {
             self.allocated_bytes += merge_state.allocated_bytes();
             self.merge_state = Some(merge_state);
         }
@@ -61,9 +61,9 @@ impl Partition {
         self.swaps += 1;
     }
 
-    /// Adds a database whose changes had one order until now. All of it counts as written by `Incarnation(0)`: at this version, or
+    /// Adds a database that was linearizable until now. All of it counts as written by `Incarnation(0)`: at this version, or
     /// when it was, if there is none.
-    pub(crate) fn take_in(
+    pub(crate) fn adopt_database(
         &mut self,
         database: DatabaseId,
         keyspace: Box<Keyspace>,
@@ -101,7 +101,7 @@ impl Partition {
         self.swaps += 1;
     }
 
-    /// Removes a database, and returns its keys as they are where changes have one order. With a time, it returns exactly the
+    /// Removes a database, and returns its keys in the form that a linearizable database has. With a time, it returns exactly the
     /// keys and fields that have not expired by then. Its changes that arrive later are ignored if they have this version or
     /// an earlier one.
     pub(crate) fn give_out(
@@ -144,7 +144,7 @@ impl Partition {
         })
     }
 
-    /// Drops what is known of a database. What was not to be taken in before still is not.
+    /// Drops what is known of a database. Its floor stays, so writes at or before that are still ignored.
     pub(crate) fn drop_known(&mut self, database: DatabaseId) {
         let keyspace = self.take_keyspace(database);
         self.garbage.extend(keyspace.map(Garbage::Keyspace));
@@ -218,7 +218,7 @@ impl Partition {
                 let before = state.sums(context);
                 (state, before, was_there)
             }
-            None if stamp.version <= context.horizon => return Merged::Known,
+            None if stamp.version <= context.watermark => return Merged::Known,
             None => {
                 let before = Sums::default();
                 (KeyState::unknown(access.initial(), context), before, false)
@@ -462,15 +462,15 @@ impl Partition {
         is_lapsed.then(|| latest_of(entry).successor())
     }
 
-    /// Returns the stable horizon if a key is absent and nothing from before the horizon is known of it. A write that
+    /// Returns the GC watermark if a key is absent and nothing from before the watermark is known of it. A write that
     /// depends on earlier contents has to emit an [`Effect::Anew`] with this version first.
     pub fn begins_anew(&self, database: DatabaseId, key: &[u8]) -> Option<Version> {
-        let horizon = self.gc_watermark();
+        let watermark = self.gc_watermark();
         let is_new = match self.known(database, key) {
             Some((entry, is_live)) => !is_live && began_anew(entry),
             None => true,
         };
-        (is_new && horizon > Version::ZERO).then_some(horizon)
+        (is_new && watermark > Version::ZERO).then_some(watermark)
     }
 
     /// Returns the effect with which an incarnation adds `delta` to a counter.

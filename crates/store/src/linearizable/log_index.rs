@@ -84,7 +84,7 @@ impl LogIndex {
         self.is_interrupted = true;
     }
 
-    /// Sets the anchors so far aside: readers of changes still find them, but no resynchronization starts from one.
+    /// Retires the anchors so far: readers of changes still find them, but no resynchronization starts from one.
     pub fn retire(&mut self) {
         if self
             .anchors
@@ -130,7 +130,8 @@ impl LogIndex {
     }
 
     /// Appends whether it is interrupted `u8`, then the anchors: term, end, version and offset as little-endian `u64`s, and
-    /// flags `u8` (1 for a rewind, 8 for the first of a former index, 2 for its others, 4 in that of merged changes).
+    /// flags `u8` (1 for a rewind, 8 for the first of a former index, 2 for its others, 4 in that of eventually consistent
+    /// changes).
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(self.is_interrupted.into());
         let former = self
@@ -224,7 +225,7 @@ impl PartitionGuard<'_> {
         }
     }
 
-    /// Returns an offset after which the log has all merged changes with higher versions than this one.
+    /// Returns an offset after which the log has all eventually consistent changes with higher versions than this one.
     pub fn merged_after(&mut self, version: Version) -> Option<LogOffset> {
         let (anchor, _) = self
             .log_index()?

@@ -1,4 +1,4 @@
-//! Recent requests that have changed an ordered partition, recorded so that none is executed twice if the node that
+//! Recent requests that have changed a linearizable partition, recorded so that none is executed twice if the node that
 //! executed it dies before it answers.
 //!
 //! This follows RIFL (Lee et al., "Implementing Linearizability at Large Scale and Low Latency", SOSP 2015): the change
@@ -20,7 +20,7 @@ use crate::linearizable::replies::{Dictionary, LargeReplies, LargeReply, REPLY_B
 const BYTES_MAX: usize = 4 << 20;
 /// How many times more room the large replies of nodes get. Those are kept only while their clients wait, and can move to disk.
 const NODE_ALLOWANCE: usize = 64;
-/// Size of the replies that are encoded together. A copy is sent and saved in one piece.
+/// Size of the replies that are encoded together. The encoded table is sent and saved at once.
 const ENCODED_BYTES_MAX: usize = 64 << 20;
 /// Size of the largest reply that needs no allocation.
 const INLINE_REPLY_BYTES: usize = 16;
@@ -246,7 +246,7 @@ impl Operations {
         let mut versions: Vec<Version> = self.all().map(|(_, found)| found.version).collect();
         let middle = versions.len() / 2;
         let middle = *versions.select_nth_unstable(middle).1;
-        // All that a copy was filled with have one version. If those stayed, every write would search in vain.
+        // All that came with a snapshot transfer have the same version. If those stayed, every write would search in vain.
         let has_newer = versions.iter().any(|version| *version > middle);
         let is_old = |version: Version| version < middle || has_newer && version == middle;
         for origin in &mut self.origins {
@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(operations.find(id(1, 6)), Known::Forgotten);
         assert_eq!(operations.find(id(1, 7)), Known::Unknown);
         assert_eq!(operations.find(id(2, 5)), done());
-        // With a copy that is filled, it may come once more.
+        // A snapshot transfer may bring it once more.
         note(&mut operations, id(1, 5), 0, b"r", 13);
         assert_eq!(operations.find(id(1, 5)), Known::Forgotten);
     }
@@ -433,9 +433,9 @@ mod tests {
     }
 
     proptest! {
-        /// A copy that is filled knows the same operations as the leader.
+        /// After a snapshot transfer, a replica knows the same operations as the leader.
         #[test]
-        fn copies_know_the_same_operations(
+        fn replicas_know_the_same_operations(
             steps in prop::collection::vec((1u16..4, 0u64..20, 0u64..10, 1u64..100), 0..40),
         ) {
             let mut leader = Operations::default();
@@ -444,15 +444,15 @@ mod tests {
             }
             let mut encoded = Vec::new();
             leader.encode_all(&mut encoded);
-            let mut copy = Operations::default();
+            let mut replica = Operations::default();
             for effect in Effects::new(DatabaseId::DEFAULT, &encoded) {
                 let (database, effect) = effect.unwrap();
-                copy.note(database, &effect, Version::from_bits(100), &Arc::default());
+                replica.note(database, &effect, Version::from_bits(100), &Arc::default());
             }
-            prop_assert_eq!(copy.all().count(), leader.all().count());
+            prop_assert_eq!(replica.all().count(), leader.all().count());
             for (origin, found) in leader.all() {
                 let id = id(origin.incarnation.0, found.number);
-                prop_assert_eq!(copy.find(id), leader.find(id));
+                prop_assert_eq!(replica.find(id), leader.find(id));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The latest changes of an ordered partition. The next leader brings them to replicas that lack them, which then need no copy of
-//! the whole partition.
+//! The latest changes of a linearizable partition. The next leader brings them to replicas that lack them, which then need no
+//! snapshot transfer.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! The operations on a locked partition that concern both of its halves, and the work of unlocking it.
+//! The operations on a locked partition that concern both of its subpartitions, and the work of unlocking it.
 
 use std::sync::atomic::Ordering;
 
@@ -10,22 +10,22 @@ use crate::linearizable::region;
 use crate::{Carry, ConsistencyMode, Discards, LEADS, Partition, PartitionGuard, measure};
 
 impl PartitionGuard<'_> {
-    /// Changes the replica's copy as such: see [`Partition::change_replica`].
+    /// Changes the replica's consensus state: see [`Partition::change_replica`].
     pub fn change_replica<R>(&mut self, change: impl FnOnce(&mut ReplicaState) -> R) -> R {
         let linearizable = self.subpartitions.get_mut(ConsistencyMode::Linearizable);
         let phase = |it: &Partition| {
             it.replica()
-                .map(|copy| (copy.state(), copy.position().term))
+                .map(|replica| (replica.state(), replica.position().term))
         };
         let before = phase(linearizable);
         let result = linearizable.change_replica(change);
         if phase(linearizable) != before {
             self.counts.transitions.fetch_add(1, Ordering::AcqRel);
         }
-        if let Some(copy) = linearizable.replica() {
-            let leads = if copy.leads() { LEADS } else { 0 };
+        if let Some(replica) = linearizable.replica() {
+            let leads = if replica.leads() { LEADS } else { 0 };
             self.voted_term
-                .store(copy.voted_term().to_bits() | leads, Ordering::Release);
+                .store(replica.voted_term().to_bits() | leads, Ordering::Release);
         }
         result
     }
@@ -47,12 +47,12 @@ impl PartitionGuard<'_> {
         guards[to].before.0 = guards[to].before.0.wrapping_add(bytes);
     }
 
-    /// Returns the half that is shown.
+    /// Returns the consistency mode of the subpartition that is shown.
     pub fn mode(&self) -> ConsistencyMode {
         self.mode
     }
 
-    /// Shows another half.
+    /// Shows the subpartition of a consistency mode.
     #[inline]
     pub fn show(&mut self, mode: ConsistencyMode) {
         if mode == ConsistencyMode::Eventual {
@@ -61,13 +61,13 @@ impl PartitionGuard<'_> {
         self.mode = mode;
     }
 
-    /// Returns the partition's seal and progress as a standby, whichever half is shown.
+    /// Returns the partition's seal and progress as a standby, whichever subpartition is shown.
     #[inline(always)]
     pub fn region(&self) -> &region::RegionTable {
         &self.subpartitions.get(ConsistencyMode::Linearizable).region
     }
 
-    /// Returns the halves that there are.
+    /// Returns the consistency modes for which it has a subpartition.
     pub fn consistency_modes(&self) -> impl Iterator<Item = ConsistencyMode> + use<> {
         let second = self
             .subpartitions
@@ -76,35 +76,35 @@ impl PartitionGuard<'_> {
         std::iter::once(ConsistencyMode::Linearizable).chain(second)
     }
 
-    /// Returns the half that has a database.
+    /// Returns the consistency mode of a database.
     #[inline]
     pub fn mode_of(&self, database: DatabaseId) -> ConsistencyMode {
         self.subpartitions.mode_of(database)
     }
 
-    /// Returns the databases that replicas merge.
+    /// Returns the eventually consistent databases.
     pub fn merged(&self) -> &Databases {
         self.subpartitions.merged()
     }
 
-    /// Returns those of them that take no more writes, since they are about to have one order.
+    /// Returns those of them that take no more writes, since they are about to become linearizable.
     pub fn closed(&self) -> Databases {
         self.subpartitions.closed()
     }
 
-    /// Returns the epoch since when the partition has moved to this node, as far as replicas merge it; 0 if it did not.
+    /// Returns the epoch in which the eventually consistent subpartition moved to this node; 0 if it did not move.
     pub fn joined_since(&self) -> Epoch {
         self.subpartitions.get(ConsistencyMode::Eventual).joined()
     }
 
-    /// Deletes everything in it, and shows the half whose changes have one order.
+    /// Deletes everything in it, and shows the linearizable subpartition.
     pub fn empty(&mut self) {
         self.mode = ConsistencyMode::Linearizable;
         self.subpartitions.empty();
         self.counts.transitions.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Drops what is left of databases that replicas merge no more: records from before are replayed after a restart.
+    /// Drops what is left of databases that are no longer eventually consistent: a restart replays their earlier records.
     pub fn drop_unmerged(&mut self) {
         self.mode = ConsistencyMode::Linearizable;
         self.subpartitions.drop_unmerged();
@@ -124,7 +124,8 @@ impl PartitionGuard<'_> {
         self.voted_term.store(0, Ordering::Release);
     }
 
-    /// Has replicas merge all databases, if the partition was written by a version that did so without a word about it.
+    /// Makes all databases eventually consistent, if the partition was written by a version that implied this mode without
+    /// recording it.
     pub fn merge_all_if_untold(&mut self) {
         let shown = self.mode;
         self.mode = ConsistencyMode::Linearizable;
@@ -134,8 +135,7 @@ impl PartitionGuard<'_> {
         self.show(shown);
     }
 
-    /// Has replicas merge no database any more, if the partition was written by such a version, on a node that has left its
-    /// cluster.
+    /// Makes all databases linearizable, if the partition was written by such a version, on a node that has left its cluster.
     pub fn merge_none_if_untold(&mut self) {
         self.mode = ConsistencyMode::Linearizable;
         if !self.is_linearizable_replica() && !self.merged().is_empty() {
@@ -143,7 +143,7 @@ impl PartitionGuard<'_> {
         }
     }
 
-    /// Has replicas merge exactly these databases from now on. Shows the other half.
+    /// Makes exactly these databases eventually consistent. Shows the linearizable subpartition.
     pub fn change_over(&mut self, merged: Databases, carry: Carry) {
         self.mode = ConsistencyMode::Linearizable;
         self.subpartitions
@@ -181,21 +181,21 @@ impl PartitionGuard<'_> {
             .subpartitions
             .all_mut()
             .zip([ConsistencyMode::Linearizable, ConsistencyMode::Eventual]);
-        for (subpartition, which) in subpartitions.filter(|it| it.0.has_departed()) {
+        for (subpartition, mode) in subpartitions.filter(|it| it.0.has_departed()) {
             self.departed
-                .add(subpartition.id(), which, subpartition.take_expiries());
+                .add(subpartition.id(), mode, subpartition.take_expiries());
         }
     }
 }
 
 impl Drop for PartitionGuard<'_> {
     fn drop(&mut self) {
-        let has_news = |subpartition: &Partition| {
+        let needs_hand_over = |subpartition: &Partition| {
             subpartition.is_tapped()
                 || subpartition.has_departed()
                 || !subpartition.cold.loaded.is_empty()
         };
-        if self.rest.is_some() || self.subpartitions.all().any(has_news) {
+        if self.rest.is_some() || self.subpartitions.all().any(needs_hand_over) {
             self.hand_over();
         }
         let (before, due_before) = self.before;

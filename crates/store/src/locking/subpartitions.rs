@@ -1,4 +1,4 @@
-//! The two halves of a partition: databases whose changes have one order, and databases whose replicas merge.
+//! The two subpartitions of a partition: one for its linearizable databases, and one for its eventually consistent ones.
 //!
 //! Each database is in one of them, and changes over when the cluster's policy for it does.
 
@@ -16,7 +16,7 @@ use crate::partition::{Garbage, Partition};
 pub(crate) struct Subpartitions {
     linearizable: Partition,
     eventual: Option<Box<Partition>>,
-    /// Databases that are in the second half.
+    /// The eventually consistent databases.
     merged: Databases,
     /// Those of them that are about to change over, or have just done so, and take no writes. That is over when a later term
     /// than this one begins.
@@ -59,7 +59,7 @@ impl Subpartitions {
         }
     }
 
-    /// Makes sure that there is a second half.
+    /// Makes sure that there is an eventually consistent subpartition.
     pub(crate) fn add_eventual(&mut self) {
         if self.eventual.is_none() {
             let (id, seed) = (self.linearizable.id(), self.linearizable.seed());
@@ -71,17 +71,17 @@ impl Subpartitions {
         }
     }
 
-    /// Whether there is a second half.
+    /// Whether there is an eventually consistent subpartition.
     pub fn has_second(&self) -> bool {
         self.eventual.is_some()
     }
 
-    /// Returns the halves that there are.
+    /// Returns the subpartitions that exist.
     pub fn all(&self) -> impl Iterator<Item = &Partition> {
         std::iter::once(&self.linearizable).chain(self.eventual.as_deref())
     }
 
-    /// Returns the halves that there are.
+    /// Returns the subpartitions that exist.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Partition> {
         std::iter::once(&mut self.linearizable).chain(self.eventual.as_deref_mut())
     }
@@ -91,8 +91,8 @@ impl Subpartitions {
     }
 
     pub fn closed(&self) -> Databases {
-        let copy = self.linearizable.replica();
-        let term = copy.map_or(Term::ZERO, |copy| copy.position().term);
+        let replica = self.linearizable.replica();
+        let term = replica.map_or(Term::ZERO, |replica| replica.position().term);
         match self.closed.1.is_empty() || term > self.closed.0 {
             true => Databases::default(),
             false => self.closed.1.clone(),
@@ -100,8 +100,8 @@ impl Subpartitions {
     }
 
     pub fn close(&mut self, databases: Databases) {
-        let copy = self.linearizable.replica();
-        let term = copy.map_or(Term::ZERO, ReplicaState::voted_term);
+        let replica = self.linearizable.replica();
+        let term = replica.map_or(Term::ZERO, ReplicaState::voted_term);
         self.closed = (term, databases);
     }
 
@@ -117,7 +117,7 @@ impl Subpartitions {
         }
     }
 
-    /// Drops what is left in the second half of databases that are not in it.
+    /// Drops what is left in the eventually consistent subpartition of databases that are not in it.
     pub fn drop_unmerged(&mut self) {
         let Some(eventual) = self
             .eventual
@@ -134,7 +134,7 @@ impl Subpartitions {
         self.linearizable.garbage.append(&mut eventual.garbage);
     }
 
-    /// Has exactly these databases merge from now on.
+    /// Makes exactly these databases eventually consistent.
     pub fn change_over(&mut self, merged: Databases, carry: Carry, count: &AtomicUsize) {
         let before = std::mem::replace(&mut self.merged, merged);
         self.closed = Default::default();
@@ -167,9 +167,11 @@ impl Subpartitions {
                 }
                 (_, None) => {}
                 (Carry::As(version, _), Some(keyspace)) => {
-                    eventual.take_in(database, keyspace, Some(version));
+                    eventual.adopt_database(database, keyspace, Some(version));
                 }
-                (Carry::AsWritten, Some(keyspace)) => eventual.take_in(database, keyspace, None),
+                (Carry::AsWritten, Some(keyspace)) => {
+                    eventual.adopt_database(database, keyspace, None)
+                }
             }
         }
         for database in before.without(&self.merged).iter() {
@@ -202,7 +204,7 @@ pub enum Carry {
     As(Version, u64),
     /// Its keys go with it, as they were written, on a node that is alone.
     AsWritten,
-    /// This copy of it is not good: another one takes its place. What comes of it from before this version is not taken in.
+    /// This replica's data is not usable, and another's will replace it. Changes of it from before this version are ignored.
     Nothing(Version),
 }
 

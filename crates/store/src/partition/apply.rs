@@ -1,4 +1,4 @@
-//! Applies changes to a partition that is not replicated.
+//! Applies changes to a linearizable partition.
 
 use std::cell::Cell;
 
@@ -120,7 +120,7 @@ impl Partition {
             | Effect::Assertion { .. }
             | Effect::Lapsed { .. }
             | Effect::Anew { .. } => {
-                debug_assert!(false, "only in replicated partitions");
+                debug_assert!(false, "only in eventually consistent databases");
             }
             Effect::ModulePut { .. } | Effect::ModuleEdit { .. } => {
                 self.apply_module(database, effect, (version, access));

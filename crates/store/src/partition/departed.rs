@@ -35,7 +35,7 @@ pub(crate) struct Noted {
     pub fields: bool,
 }
 
-/// The expiries in one half of a partition.
+/// The expiries in one subpartition.
 type Expiries = (PartitionId, ConsistencyMode, Discards, Vec<Expiry>);
 
 /// How many times this node's replicas had discarded changes at some moment. An expiry is stamped with it under its partition's

@@ -82,7 +82,7 @@ impl Partition {
         self.observers.counts.1
     }
 
-    /// Hides expired fields of a replicated hash, which keeps them in its history.
+    /// Hides expired fields of an eventually consistent hash, which keeps them in its history.
     fn hide_lapsed(
         &mut self,
         database: DatabaseId,

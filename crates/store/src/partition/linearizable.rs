@@ -1,4 +1,4 @@
-//! Partitions whose changes have one order: see `coterie-consensus`. Their state is that of a single node, so each replica comes to
+//! Replicas of linearizable partitions: see `coterie-consensus`. Their state is that of a single node, so each replica comes to
 //! the same one by applying the same changes.
 //!
 //! Expiry is not a change: the partition's time says which keys are gone (`time.rs`). Only the leader lets it pass.
@@ -21,10 +21,10 @@ use crate::value::cold::Wait;
 use crate::value::entry::Entry;
 use crate::{Departure, ExpiryDetail};
 
-/// State of an ordered partition besides its keys.
+/// State of a linearizable replica besides its keys.
 #[derive(Default)]
 pub(crate) struct Linearizable {
-    copy: ReplicaState,
+    replica: ReplicaState,
     /// Requests that were executed for other nodes lately.
     operations: Operations,
     past: Past,
@@ -54,16 +54,16 @@ impl Linearizable {
     /// Returns what a part needs that is only read.
     pub fn read_only(&self) -> Linearizable {
         Linearizable {
-            copy: self.copy.clone(),
+            replica: self.replica.clone(),
             is_read_only: true,
             ..Linearizable::default()
         }
     }
 
-    /// Begins or ends the progress after a change of a copy that is, or was, being resynchronized.
+    /// Begins or ends the progress after a change of a replica that is, or was, being resynchronized.
     #[cold]
     fn review_progress(&mut self, before: Standing, time_ms: u64) {
-        let now = self.copy.standing();
+        let now = self.replica.standing();
         if before.snapshot_transfer.is_none() {
             let is_shared = before.is_complete() && before.position.term > Term::ZERO;
             self.progress = is_shared.then(|| Box::new(Progress::at(before.position, time_ms)));
@@ -76,23 +76,26 @@ impl Linearizable {
 }
 
 impl Partition {
-    /// Returns the replica's copy as such; `None` if the partition is not ordered.
+    /// Returns the replica's consensus state; `None` unless this is a linearizable replica.
     pub fn replica(&self) -> Option<&ReplicaState> {
         self.linearizable
             .as_ref()
-            .map(|linearizable| &linearizable.copy)
+            .map(|linearizable| &linearizable.replica)
     }
 
-    /// Changes the replica's copy as such. Makes the partition an ordered one if it is not.
+    /// Changes the replica's consensus state. Makes the partition a linearizable replica if it is not one yet.
     pub fn change_replica<R>(&mut self, change: impl FnOnce(&mut ReplicaState) -> R) -> R {
         let linearizable = self.linearizable.get_or_insert_default();
         assert!(
             !linearizable.is_read_only,
-            "only one part of a copy changes"
+            "only one part of a replica changes"
         );
-        let (before, standing) = (linearizable.copy.state(), linearizable.copy.standing());
-        let result = change(&mut linearizable.copy);
-        let after = linearizable.copy.state();
+        let (before, standing) = (
+            linearizable.replica.state(),
+            linearizable.replica.standing(),
+        );
+        let result = change(&mut linearizable.replica);
+        let after = linearizable.replica.state();
         if after != before {
             linearizable.index.state_changed(after);
         }
@@ -108,12 +111,12 @@ impl Partition {
             self.time = Time::ZERO;
         } else if after == State::OutOfSync
             && standing.snapshot_transfer.is_some()
-            && linearizable.copy.position().term == Term::ZERO
+            && linearizable.replica.position().term == Term::ZERO
         {
             // A recovered cluster keeps what it has of the keys, which is less than a standby's position says.
             self.region = Default::default();
         }
-        self.follows = !linearizable.copy.leads();
+        self.follows = !linearizable.replica.leads();
         if self.follows {
             linearizable.operations.intents.abort_active();
             self.observers.unlogged.all.clear();
@@ -140,24 +143,24 @@ impl Partition {
     #[inline(never)]
     pub fn note_written_keys(&mut self, before: Position, effects: &[u8], partitions: usize) {
         if let Some(linearizable) = &mut self.linearizable {
-            let end = linearizable.copy.position().end;
+            let end = linearizable.replica.position().end;
             (linearizable.last_writes_until(before, partitions)).note(before, end, effects);
         }
     }
 
     /// Notes the keys of the latest changes, which were made before keys were noted.
     pub fn recall_written_keys(&mut self, partitions: usize) {
-        if let Some(linearizable) = self.linearizable.as_mut().filter(|it| it.copy.leads()) {
-            let position = linearizable.copy.position();
+        if let Some(linearizable) = self.linearizable.as_mut().filter(|it| it.replica.leads()) {
+            let position = linearizable.replica.position();
             linearizable.last_writes_until(position, partitions);
         }
     }
 
-    /// Returns an offset of the leader's log after which a key has not changed; `None` if the partition is not ordered.
+    /// Returns an offset of the leader's log after which a key has not changed; `None` unless this is a linearizable replica.
     pub fn last_change_of(&self, key: &[u8]) -> Option<LogOffset> {
         let linearizable = self.linearizable.as_ref()?;
         let (position, writes) = (
-            linearizable.copy.position(),
+            linearizable.replica.position(),
             linearizable.last_writes.as_ref(),
         );
         Some(writes.map_or(position.end, |it| it.of(key, position)))
@@ -166,10 +169,10 @@ impl Partition {
     /// Returns the changes since a position, as far as they are kept.
     pub fn changes_since(&self, from: Position) -> Vec<PastChange> {
         let linearizable = self.linearizable.as_ref();
-        linearizable.map_or_else(Vec::new, |it| it.past.between(from, it.copy.position()))
+        linearizable.map_or_else(Vec::new, |it| it.past.between(from, it.replica.position()))
     }
 
-    /// Returns the index of its positions in the log; `None` unless it is ordered and may be changed.
+    /// Returns the index of its positions in the log; `None` unless it is a linearizable replica that may be changed.
     pub fn log_index(&mut self) -> Option<&mut LogIndex> {
         let linearizable = self.linearizable.as_mut().filter(|it| !it.is_read_only);
         linearizable.map(|it| &mut it.index)
@@ -182,11 +185,12 @@ impl Partition {
 
     /// The same for only those records with higher versions than one.
     pub fn index_position_after(&mut self, version: Version, offset: LogOffset) {
-        let whole = self
+        let complete = self
             .replica()
             .filter(|it| it.standing().snapshot_transfer.is_none());
-        if let Some((position, index)) =
-            whole.map(|it| it.position().intact()).zip(self.log_index())
+        if let Some((position, index)) = complete
+            .map(|it| it.position().intact())
+            .zip(self.log_index())
         {
             index.add(Anchor {
                 position,
@@ -259,12 +263,12 @@ impl Partition {
         self.follows = false;
     }
 
-    /// Returns whether changes of the partition have one order.
+    /// Returns whether this is a replica of a linearizable partition. That of a standalone node is not.
     pub fn is_linearizable_replica(&self) -> bool {
         self.linearizable.is_some()
     }
 
-    /// Returns whether this is part of an ordered partition whose other part makes the changes.
+    /// Returns whether this is part of a linearizable replica whose other part makes the changes.
     pub fn is_read_only(&self) -> bool {
         self.linearizable.as_ref().is_some_and(|it| it.is_read_only)
     }
@@ -280,8 +284,8 @@ impl Partition {
         Version::new(now_ms, 0).max(self.clock.last().successor())
     }
 
-    /// Returns the version of the next change from another replica, which had this version there. A copy that was filled may
-    /// have had later ones.
+    /// Returns the version of the next change from another replica, which had this version there. After a snapshot transfer,
+    /// this replica may have had later ones.
     pub fn adopt(&mut self, version: Version) -> Version {
         let version = version.max(self.clock.last().successor());
         self.clock.observe(version);
@@ -373,7 +377,7 @@ impl Partition {
         self.has_intents() && (self.linearizable.iter()).any(|it| it.operations.intents.has_locks())
     }
 
-    /// Returns what distributed transactions have here; `None` if the partition is not ordered.
+    /// Returns what distributed transactions have here; `None` unless this is a linearizable replica.
     pub fn intents_mut(&mut self) -> Option<&mut Intents> {
         Some(&mut self.linearizable.as_mut()?.operations.intents)
     }
@@ -407,7 +411,7 @@ impl Partition {
         }
     }
 
-    /// Returns the place of a key in the order in which a copy is filled.
+    /// Returns the place of a key in the order of a snapshot transfer.
     pub fn place_of(&self, database: DatabaseId, key: &[u8]) -> (DatabaseId, u64) {
         (database, position(self.hash(key)))
     }

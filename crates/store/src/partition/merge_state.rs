@@ -1,4 +1,4 @@
-//! What a replicated partition keeps besides the keys that clients see.
+//! What an eventually consistent partition keeps besides the keys that clients see.
 
 use std::collections::HashSet;
 
@@ -9,19 +9,19 @@ use crate::value::digest::{BUCKETS, Sums, bucket_of, name_of};
 use crate::value::entry::Entry;
 use crate::value::state::{Context, KeyState, sums_of};
 
-/// Replication state of a partition: tombstones, digest tree and stable horizon.
+/// Replication state of a partition: tombstones, digest tree and GC watermark.
 pub(crate) struct MergeState {
     seed: u64,
     databases: Vec<Option<Box<Beside>>>,
     /// For each bucket of keys, the XOR of the digests of its live keys.
     tree: Box<[u64; BUCKETS]>,
     /// Version up to which all replicas have every change. Deletions up to it are forgotten.
-    horizon: Version,
-    /// Horizon that takes effect once tombstones are no longer held.
+    watermark: Version,
+    /// Watermark that takes effect once tombstones are no longer held.
     due: Version,
     held: bool,
-    /// The first horizon since the start or the move here, which may have been taken over from another replica.
-    pub first_horizon: Option<Version>,
+    /// The first GC watermark since the start or the move here, which may have been taken over from another replica.
+    pub first_watermark: Option<Version>,
 }
 
 /// Replication state of one database.
@@ -42,10 +42,10 @@ impl MergeState {
             seed,
             databases: Vec::new(),
             tree: Box::new([0; BUCKETS]),
-            horizon: Version::ZERO,
+            watermark: Version::ZERO,
             due: Version::ZERO,
             held: false,
-            first_horizon: None,
+            first_watermark: None,
         }
     }
 
@@ -53,8 +53,8 @@ impl MergeState {
         &self.tree
     }
 
-    pub fn horizon(&self) -> Version {
-        self.horizon.max(self.due)
+    pub fn watermark(&self) -> Version {
+        self.watermark.max(self.due)
     }
 
     /// Memory of deleted and expired keys, in bytes.
@@ -95,7 +95,7 @@ impl MergeState {
             floor: self
                 .get(database)
                 .map_or(Stamp::ZERO, |beside| beside.floor),
-            horizon: self.horizon,
+            watermark: self.watermark,
             seed: self.seed,
         }
     }
@@ -145,7 +145,7 @@ impl MergeState {
     /// Forgets a database, and up to where all replicas have everything: this one has not.
     pub(crate) fn begin_unknown(&mut self, database: DatabaseId) {
         drop(self.clear(database, Stamp::ZERO));
-        (self.horizon, self.due) = (Version::ZERO, Version::ZERO);
+        (self.watermark, self.due) = (Version::ZERO, Version::ZERO);
     }
 
     /// Remembers an expired key, without its value if it is a string. Returns the change in memory, in bytes.
@@ -164,13 +164,13 @@ impl MergeState {
         remembered.allocated_bytes() as isize - before as isize
     }
 
-    /// Records a stable horizon. Returns whether tombstones up to it may be collected now.
-    pub(crate) fn raise_watermark(&mut self, horizon: Version) -> bool {
-        self.due = self.due.max(horizon);
-        if self.held || self.due <= self.horizon {
+    /// Records a GC watermark. Returns whether tombstones up to it may be collected now.
+    pub(crate) fn raise_watermark(&mut self, watermark: Version) -> bool {
+        self.due = self.due.max(watermark);
+        if self.held || self.due <= self.watermark {
             return false;
         }
-        self.horizon = self.due;
+        self.watermark = self.due;
         true
     }
 

@@ -85,10 +85,10 @@ pub struct Partition {
     pub(crate) replaced_bytes: usize,
     pub(crate) working_memory: Arc<MemoryPool>,
     pub(crate) garbage: Vec<Garbage>,
-    /// Additional state of a replicated partition.
+    /// Additional state of an eventually consistent partition.
     pub(crate) merge_state: Option<Box<MergeState>>,
     pub(crate) cold: Cold,
-    /// State of an ordered partition.
+    /// Additional state of a linearizable replica.
     linearizable: Option<Linearizable>,
     /// Shared by all partitions of a store.
     pub(crate) large_replies: Arc<LargeReplies>,
@@ -244,7 +244,7 @@ impl Partition {
             Some(merge_state) => merge_state.context(database),
             None => Context {
                 floor: Stamp::ZERO,
-                horizon: Version::ZERO,
+                watermark: Version::ZERO,
                 seed: self.seed,
             },
         }

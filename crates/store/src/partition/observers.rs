@@ -78,7 +78,7 @@ impl Removal {
 }
 
 impl Observers {
-    /// Returns the observers for another part or half of the partition, which takes these keys.
+    /// Returns the observers for another part or subpartition of the partition, which takes these keys.
     pub fn split_off(&mut self, keys: &[&[u8]]) -> Observers {
         Observers {
             noted: self.noted,

@@ -6,7 +6,7 @@ use super::Partition;
 use super::linearizable::Linearizable;
 
 impl Partition {
-    /// Moves these keys of all databases into a new partition, which goes on from this one's version. Of an ordered one,
+    /// Moves these keys of all databases into a new partition, which goes on from this one's version. Of a linearizable replica,
     /// only the new part can be changed afterwards if it `writes`, or else only the old one.
     pub(crate) fn split_off(&mut self, keys: &[&[u8]], writes: bool) -> Partition {
         debug_assert!(!self.is_eventually_consistent() && self.is_led() && !self.is_tapped());

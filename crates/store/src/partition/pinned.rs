@@ -249,7 +249,7 @@ impl Store {
         Ok(Ok(()))
     }
 
-    /// The same for one database, in the half of a partition that `lock` shows.
+    /// The same for one database, in the subpartition that `lock` shows.
     pub fn visit_database<'s, E>(
         &'s self,
         database: DatabaseId,

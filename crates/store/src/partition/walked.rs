@@ -45,7 +45,7 @@ pub enum Walker {
 #[derive(Default)]
 pub(crate) struct Walks {
     are_running: [bool; 2],
-    /// The keys that have expired; `None` without a walk, or if the partition is replicated.
+    /// The keys that have expired; `None` without a walk, or if the partition is eventually consistent.
     gone: [Option<Vec<Gone>>; 2],
     pub renamed: [Option<RenamedKeys>; 2],
 }

@@ -24,7 +24,7 @@ impl Checksum {
 
     /// Returns the checksum of a value and its expiry, without the fields that have expired by `now_ms`.
     pub fn of_value(entry: &Entry, now_ms: u64) -> Self {
-        Self::try_of_value(entry, now_ms).expect("the shelves are readable")
+        Self::try_of_value(entry, now_ms).expect("the pages are readable")
     }
 
     /// The same for an entry that may have cold pages. Blocks for those.

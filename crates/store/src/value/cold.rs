@@ -30,7 +30,7 @@ pub enum ColdError {
 
 /// Reads values on disk. It is called under the locks of partitions.
 pub trait ColdSource: Send + Sync {
-    /// Returns the bytes of the [`ValueCopy`] that was written at an address.
+    /// Returns the bytes of the [`ValueCopy`](crate::cold::ValueCopy) that was written at an address.
     fn read(&self, address: Address, key: &[u8], wait: Wait) -> Result<Bytes, ColdError>;
 
     /// Keeps a file from being deleted, if the source deletes any.

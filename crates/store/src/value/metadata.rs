@@ -1,4 +1,4 @@
-//! State of a key in a replicated database beyond its value and one stamp. Most keys need none.
+//! State of a key in an eventually consistent database beyond its value and one stamp. Most keys need none.
 
 use coterie_base::allocator::size_class;
 use coterie_protocol::Stamp;

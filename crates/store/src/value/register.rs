@@ -5,7 +5,7 @@
 //! on a newer base does not count until that value arrives. If there was no value, the base is a mark before which
 //! nothing exists: the latest mark that the coordinator knew of, with the incarnation [`NOBODY`]. Marks are forgotten in
 //! time, so such a base only has to be as late as the known mark. If the known mark was made by [`behind`], an earlier
-//! base counts too: its version only tells when the coordinator learnt of a horizon.
+//! base counts too: its version only tells when the coordinator learnt of a GC watermark.
 
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{Incarnation, Stamp, Version};
@@ -68,7 +68,7 @@ pub(crate) fn before(stamp: Stamp) -> Stamp {
     }
 }
 
-/// Returns the mark for a stable horizon: everything from earlier versions is gone, because all replicas agreed by then
+/// Returns the mark for a GC watermark: everything from earlier versions is gone, because all replicas agreed by then
 /// and nothing was left.
 pub(crate) fn behind(settled: Version) -> Stamp {
     let version = settled.to_bits().saturating_sub(1);

@@ -1,4 +1,4 @@
-//! Siblings: the concurrent values of a string, stored as the fields of a hash that replicas merge.
+//! Siblings: the concurrent values of a string, stored as the fields of an eventually consistent hash.
 //!
 //! A field is named by the stamp of the write that added it, so concurrent writes never meet in one field, and a write
 //! supersedes another by deleting its field. The names alone make a hash a string, so reads need no policy.

@@ -138,7 +138,7 @@ fn an_expiry_that_is_moved_brings_the_value_back() {
 }
 
 #[test]
-fn a_plain_replicated_string_costs_two_bytes_more() {
+fn an_eventually_consistent_string_costs_two_bytes_more() {
     let mut partition = replica();
     let key = [b'k'; 16];
     partition.merge(DatabaseId(0), &put(&key, &[b'v'; 30]), at(5, 1), &access());

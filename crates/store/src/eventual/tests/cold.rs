@@ -1,4 +1,4 @@
-//! Partitions with cold values against ones without, in both halves.
+//! Partitions with cold values against ones without, in both consistency modes.
 
 use super::*;
 use crate::cold::testing::{Disk, compress_all, entries, load_all, recovered};
@@ -101,10 +101,10 @@ proptest! {
     fn cold_values_make_no_difference(
         steps in prop::collection::vec(step(), 1..50),
         choices in prop::collection::vec(any::<u8>(), 50),
-        merges in any::<bool>(),
+        is_eventual in any::<bool>(),
     ) {
-        let make_half = |merges: bool| if merges { replica() } else { Partition::new(PartitionId(0), 7) };
-        let (mut plain, mut cold) = (make_half(merges), make_half(merges));
+        let subpartition = |is_eventual: bool| if is_eventual { replica() } else { Partition::new(PartitionId(0), 7) };
+        let (mut plain, mut cold) = (subpartition(is_eventual), subpartition(is_eventual));
         let disk = Disk::of(&cold);
         for (index, (delta, choice)) in run(&steps).1.iter().zip(choices).enumerate() {
             cool(&mut cold, &disk, choice);
@@ -122,15 +122,15 @@ proptest! {
         prop_assert_eq!(disk.reads(), reads);
         prop_assert_eq!(state_of(&cold).payload, state_of(&plain).payload);
 
-        // The database changes over to the other half.
+        // The database changes over to the other consistency mode.
         let [plain, mut cold] = [plain, cold].map(|mut from| {
-            let (mut to, database) = (make_half(!merges), DatabaseId(0));
+            let (mut to, database) = (subpartition(!is_eventual), DatabaseId(0));
             to.cold.shared = from.cold.shared.clone();
-            if merges {
+            if is_eventual {
                 let entries = from.give_out(database, Version::new(NOW_MS, 0), Some(NOW_MS));
                 to.put_entries(database, entries);
             } else if let Some(keyspace) = from.take_keyspace(database) {
-                to.take_in(database, keyspace, None);
+                to.adopt_database(database, keyspace, None);
             }
             to
         });

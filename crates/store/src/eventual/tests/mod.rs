@@ -1,4 +1,4 @@
-//! Tests the laws of merging with random histories of several incarnations: changes can be merged in any order,
+//! Tests the laws of merging with random histories of several nodes: changes can be merged in any order,
 //! repeatedly, and by way of other replicas.
 
 mod cases;
@@ -54,7 +54,7 @@ enum Change {
     Look(u64),
 }
 
-/// A change by one incarnation, with the changes of others that it has received before.
+/// A change by one node, with the changes of others that it has received before.
 #[derive(Clone, Debug)]
 struct Step {
     incarnation: u16,
@@ -62,7 +62,7 @@ struct Step {
     key: u8,
     clock_skew: u16,
     change: Change,
-    /// Indices of earlier changes that are delivered to the incarnation first.
+    /// Indices of earlier changes that are delivered to that node first.
     heard: Vec<prop::sample::Index>,
 }
 
@@ -207,7 +207,7 @@ fn key_of(key: u8) -> Vec<u8> {
     vec![b'k', key]
 }
 
-/// Runs the steps, each on the partition of its incarnation; returns the incarnations' partitions and all changes.
+/// Runs the steps, each on the partition of its node; returns the nodes' partitions and all changes.
 fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
     let mut partitions: Vec<_> = (0..INCARNATIONS).map(|_| replica()).collect();
     let mut deltas: Vec<Delta> = Vec::new();
@@ -403,7 +403,7 @@ proptest! {
             prop_assert!(!merged.contains(&Merged::New), "{:?} {:?}", merged, delta);
         }
         assert_same(&in_order, &shuffled);
-        // The partitions of the incarnations also end in the same state once they have received all changes.
+        // The nodes' partitions also end in the same state once they have received all changes.
         for mut partition in partitions {
             deltas.iter().for_each(|delta| { deliver(&mut partition, delta); });
             assert_same(&in_order, &partition);
@@ -497,10 +497,10 @@ proptest! {
         let mut whole = replica();
         deltas.iter().for_each(|delta| { deliver(&mut whole, delta); });
         let before = seen(&whole);
-        let horizon = whole.version();
-        whole.set_gc_watermark(horizon);
+        let watermark = whole.version();
+        whole.set_gc_watermark(watermark);
         whole.allocated_bytes();
-        prop_assert_eq!(whole.gc_watermark(), horizon);
+        prop_assert_eq!(whole.gc_watermark(), watermark);
         prop_assert_eq!(seen(&whole), before.clone());
         let digests_then = digests(&whole);
         let tree = *whole.tree();

@@ -1,7 +1,7 @@
 //! The reader that every entry yields: it returns a snapshot of the value in bounded parts, while the key goes on changing.
 //!
-//! Nothing is copied when it begins. Writers save what it has yet to read (`snapshot.rs`), except in a module value, which is
-//! immutable once it is shared.
+//! Nothing is copied when it begins. Writers save what it has yet to read (`value/snapshot/mod.rs`), except in a module value,
+//! which is immutable once it is shared.
 
 #[cfg(test)]
 mod tests;
@@ -78,7 +78,7 @@ enum Cursor {
     Shared(Snapshot, Option<Snapshot>),
     /// With a copy of the entry, for the addresses of its chunks.
     Module(Box<Transfer>, Entry),
-    /// A collection that replicas merge, with effects that were read and not returned. Its progress is `None` at the end.
+    /// An eventually consistent collection, with effects that were read and not returned. Its progress is `None` at the end.
     Stamped(Vec<u8>, Option<Box<Told>>),
 }
 
@@ -97,13 +97,14 @@ impl Entry {
 }
 
 impl Partition {
-    /// Whether an entry is large, and may be copied in parts. Replicas merge only whole strings and module values.
+    /// Whether an entry is large, and may be copied in parts. In an eventually consistent database, strings and module values
+    /// are only merged whole.
     pub fn has_parts(&self, entry: &Entry) -> bool {
         entry.is_large() && (!self.is_eventually_consistent() || entry.own_collection().is_some())
     }
 
-    /// Returns a reader of the state that recovery needs of such an entry. If replicas merge it, that consists of stamped
-    /// effects, which need no snapshot and may include later changes.
+    /// Returns a reader of the state that recovery needs of such an entry. In an eventually consistent database, that consists
+    /// of stamped effects, which need no snapshot and may include later changes.
     pub fn state_reader(
         &self,
         (database, entry): (DatabaseId, &Entry),
@@ -141,7 +142,7 @@ fn part_limits() -> Slice {
 }
 
 impl ValueReader {
-    /// Takes a snapshot of a locked entry. A stub must be loaded, and a key that replicas merge must stay locked to the end.
+    /// Takes a snapshot of a locked entry. A stub must be loaded, and an eventually consistent key must stay locked to the end.
     pub fn new(entry: &Entry, derived: Derived, pool: &Arc<MemoryPool>) -> Self {
         // No other way could read a value that is larger than memory.
         Self::begin(entry, derived, pool, !entry.has_cold_pages())

@@ -1,4 +1,4 @@
-//! The Redis commands of one transaction, and their encoding on the way to the node that feeds the replicas.
+//! The Redis commands of one transaction, and their encoding on the way to the node that replicates to Redis.
 //!
 //! A command is: kind `u8`, database `u16`, number of arguments `u32`, length `u64`, and the arguments as bulk strings. A
 //! transaction ends with the byte [`END`]. Numbers are little-endian.
@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_protocol::DatabaseId;
 
 use super::lists::Gaps;
-use super::outlet::Unit;
+use super::outlet::Transaction;
 use super::{digits, streams};
 use crate::partition::pinned::Pinned;
 use crate::{Entry, Partition, StreamId};
 
-/// Largest number of arguments to which a command grows by taking in the next ones.
+/// Largest number of arguments to which a command grows by absorbing the next ones.
 const JOINED_MAX: u32 = 1024;
 
 const END: u8 = 0;
@@ -149,11 +149,11 @@ impl Commands {
         }
     }
 
-    pub(super) fn encode(&self, unit: &mut Unit) {
-        let out = &mut unit.commands;
+    pub(super) fn encode(&self, transaction: &mut Transaction) {
+        let out = &mut transaction.commands;
         for command in &self.list {
             if let Some(pinned) = &command.pinned {
-                unit.pinned.push((out.len(), pinned.clone()));
+                transaction.pinned.push((out.len(), pinned.clone()));
                 continue;
             }
             out.push(command.kind);

@@ -155,9 +155,9 @@ impl Tap {
 impl PartitionGuard<'_> {
     /// Has the changes from now on go to an outlet.
     pub fn attach(&mut self, outlet: &Arc<Outlet>) {
-        let merges = !self.merged().is_empty();
+        let has_eventual = !self.merged().is_empty();
         for subpartition in (self.subpartitions.all_mut())
-            .filter(|subpartition| merges || !subpartition.is_eventually_consistent())
+            .filter(|subpartition| has_eventual || !subpartition.is_eventually_consistent())
         {
             let tap = subpartition.observers.tap.get_or_insert_with(|| {
                 Box::new(Tap {
@@ -189,13 +189,13 @@ impl PartitionGuard<'_> {
 /// Sends the changes of some partitions as one transaction.
 #[cold]
 pub fn send_together(guards: &mut [PartitionGuard<'_>]) {
-    let mut units: Vec<(Arc<Outlet>, outlet::Unit)> = Vec::new();
+    let mut transactions: Vec<(Arc<Outlet>, outlet::Transaction)> = Vec::new();
     for guard in guards {
-        let copy = guard
+        let replica = guard
             .subpartitions
             .get(ConsistencyMode::Linearizable)
             .replica();
-        let reached = copy.map(|copy| (guard.id(), copy.position()));
+        let reached = replica.map(|replica| (guard.id(), replica.position()));
         for subpartition in guard.subpartitions.all_mut() {
             subpartition.finish_told();
             let Some(tap) = &mut subpartition.observers.tap else {
@@ -206,18 +206,20 @@ pub fn send_together(guards: &mut [PartitionGuard<'_>]) {
                 (tap.copies.iter()).for_each(|copy| copy.snapshot.end(Broken::Flushed));
             }
             for outlet in tap.outlets.iter().filter(|_| !commands.is_empty()) {
-                let known = units.iter().position(|it| Arc::ptr_eq(&it.0, outlet));
+                let known = transactions
+                    .iter()
+                    .position(|it| Arc::ptr_eq(&it.0, outlet));
                 let index = known.unwrap_or_else(|| {
-                    units.push((outlet.clone(), outlet::Unit::default()));
-                    units.len() - 1
+                    transactions.push((outlet.clone(), outlet::Transaction::default()));
+                    transactions.len() - 1
                 });
-                commands.encode(&mut units[index].1);
-                units[index].1.reached.extend(reached);
+                commands.encode(&mut transactions[index].1);
+                transactions[index].1.reached.extend(reached);
             }
         }
     }
-    for (outlet, unit) in units {
-        outlet.add(unit);
+    for (outlet, transaction) in transactions {
+        outlet.add(transaction);
     }
 }
 

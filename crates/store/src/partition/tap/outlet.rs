@@ -1,4 +1,4 @@
-//! Holds the commands that taps have told, until the node that feeds the replicas fetches them.
+//! Holds the commands that taps have produced, until the node that replicates to Redis fetches them.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -39,7 +39,7 @@ pub enum LoadError {
 
 /// The changes of one transaction.
 #[derive(Default)]
-pub(super) struct Unit {
+pub(super) struct Transaction {
     pub commands: Vec<u8>,
     /// Cold keys that are sent whole, at these offsets among the commands.
     pub pinned: Vec<(usize, Pinned)>,
@@ -76,18 +76,22 @@ impl Cut {
         self.commands.len() + self.held_bytes.saturating_sub(self.largest_bytes)
     }
 
-    fn add(&mut self, mut unit: Unit) {
-        for bytes in unit.pinned.iter().map(|it| it.1.bytes_max()) {
+    fn add(&mut self, mut transaction: Transaction) {
+        for bytes in transaction.pinned.iter().map(|it| it.1.bytes_max()) {
             self.held_bytes += bytes;
             self.largest_bytes = self.largest_bytes.max(bytes);
         }
-        self.reached.extend(unit.reached);
-        let names: Option<Vec<_>> = unit.pinned.iter().map(|it| it.1.module_name()).collect();
-        let Some(names) = names.filter(|_| unit.commands.is_empty()) else {
+        self.reached.extend(transaction.reached);
+        let names: Option<Vec<_>> = transaction
+            .pinned
+            .iter()
+            .map(|it| it.1.module_name())
+            .collect();
+        let Some(names) = names.filter(|_| transaction.commands.is_empty()) else {
             self.end_restated();
-            return self.push(&mut unit.commands, unit.pinned.into_iter());
+            return self.push(&mut transaction.commands, transaction.pinned.into_iter());
         };
-        for (name, (_, pinned)) in names.into_iter().zip(unit.pinned) {
+        for (name, (_, pinned)) in names.into_iter().zip(transaction.pinned) {
             let replaced = self.restated.insert(name, pinned);
             self.held_bytes -= replaced.map_or(0, |it| it.bytes_max());
         }
@@ -131,13 +135,13 @@ impl Outlet {
         }
     }
 
-    pub(super) fn add(&self, unit: Unit) {
+    pub(super) fn add(&self, transaction: Transaction) {
         let mut unread = self.unread.lock();
         if unread.bytes() > self.limit_bytes {
             self.ended.get_or_init(|| Broken::Overflow);
         }
         if !self.is_ended() {
-            unread.add(unit);
+            unread.add(transaction);
         }
     }
 
@@ -159,28 +163,32 @@ impl Outlet {
         value_bytes_max: usize,
         machine_bytes: usize,
     ) -> Result<Vec<u8>, LoadError> {
-        let (mut unit, mut copied, mut offsets) = (Unit::default(), 0, cut.offsets.into_iter());
+        let (mut transaction, mut copied, mut offsets) =
+            (Transaction::default(), 0, cut.offsets.into_iter());
         while let Some(((database, entry), offset)) = cut.pinned.read(store)?.zip(offsets.next()) {
             if entry.cold_page_bytes() > value_bytes_max {
                 return Err(LoadError::TooLarge(value_bytes_max));
             }
-            if unit.commands.len() > self.limit_bytes {
+            if transaction.commands.len() > self.limit_bytes {
                 return Err(LoadError::TooLarge(self.limit_bytes));
             }
             store.check_encoding(database, &entry, machine_bytes)?;
             let loaded = entry.load_pages();
             loaded.map_err(|error| UnreadableKey::new(database, entry.key(), error))?;
-            unit.commands
+            transaction
+                .commands
                 .extend_from_slice(&cut.commands[copied..offset]);
             copied = offset;
             let mut whole = Commands::default();
             whole
                 .about(database, entry.key())
                 .whole(Some(&entry), self.dump);
-            whole.encode(&mut unit);
+            whole.encode(&mut transaction);
         }
-        unit.commands.extend_from_slice(&cut.commands[copied..]);
-        Ok(unit.commands)
+        transaction
+            .commands
+            .extend_from_slice(&cut.commands[copied..]);
+        Ok(transaction.commands)
     }
 
     /// Ends the outlet. Each partition drops it when it is unlocked the next time.

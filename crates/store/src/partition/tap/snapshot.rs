@@ -31,7 +31,7 @@ pub struct Tally {
     pub keys: u64,
     /// Number of fields whose expiry the format has no room for.
     pub dropped_expiries: u64,
-    /// Number of partitions with merged databases of which a replica was away. It may be the only one with a write.
+    /// Number of eventually consistent subpartitions of which a replica was away. It may be the only one with a write.
     pub unheard: u64,
 }
 
@@ -163,7 +163,7 @@ impl Snapshot {
     }
 }
 
-/// How far a snapshot has come in one half of a partition.
+/// How far a snapshot has come in one subpartition.
 pub(super) struct Copying {
     pub snapshot: Arc<Snapshot>,
     /// The database and the position at which the walk goes on.

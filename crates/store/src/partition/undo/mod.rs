@@ -40,8 +40,8 @@ impl UndoImage {
 impl Partition {
     /// Saves the state of a key before a change with this version. Of a collection or a long string, only the
     /// affected part is saved if possible. Otherwise this is a copy of the entry; or the entry itself,
-    /// which is then removed, if the change does not need it and copying would take long. In a replicated
-    /// partition it is always a copy.
+    /// which is then removed, if the change does not need it and copying would take long. In an eventually consistent partition
+    /// it is always a copy.
     pub fn save_undo_image(
         &mut self,
         database: DatabaseId,
@@ -211,7 +211,7 @@ impl Partition {
     }
 }
 
-/// Returns whether a change needs nothing of an entry, which is then better moved aside than copied.
+/// Returns whether a change needs nothing of an entry, which is then better moved into the undo image than copied.
 fn is_dispensable(entry: &Entry, effect: &Effect<'_>) -> bool {
     match effect {
         Effect::Delete { .. } => true,

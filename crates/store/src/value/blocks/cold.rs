@@ -147,9 +147,8 @@ impl ColdPage {
     /// If the page is not [loaded](ColdPage::load), and a blocking read fails.
     #[cold]
     fn contents(&self) -> &Decoded {
-        (self.loaded(Wait::Block)).unwrap_or_else(|error| {
-            panic!("the shelf at {} is unreadable: {error}", self.address())
-        })
+        (self.loaded(Wait::Block))
+            .unwrap_or_else(|error| panic!("the page at {} is unreadable: {error}", self.address()))
     }
 
     /// The same for a page of a list or stream.

@@ -366,7 +366,7 @@ impl Blocks {
         }
         let page = &mut self.pages[number];
         let Contents::Resident(blocks) = &mut page.contents else {
-            unreachable!("the shelf was promoted");
+            unreachable!("the page was promoted");
         };
         let blocks = Arc::make_mut(blocks);
         let size = |block: &Block| (block.len(), block.allocated_bytes());

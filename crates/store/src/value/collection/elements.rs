@@ -20,7 +20,7 @@ pub enum Elements {
     Table(Box<Table<Entry>>),
     /// For sorted sets.
     Sorted(Box<SortedSet<Entry>>),
-    /// For lists and streams that replicas merge, whose elements have stamps.
+    /// For eventually consistent lists and streams, whose elements have stamps.
     Sequence(Box<Sequence<Entry>>),
     /// For other lists and streams. They have no entries: the collection reads and changes the blocks itself.
     Blocks(Box<Blocks>),

@@ -148,9 +148,9 @@ impl Collection {
         history.is_some_and(|history| history.has_lapsed(field))
     }
 
-    /// Whether all expired fields in the history have expired on every replica, given the horizon.
-    pub fn is_over(&self, horizon: Version) -> bool {
+    /// Whether all expired fields in the history have expired on every replica, given the GC watermark.
+    pub fn is_over(&self, watermark: Version) -> bool {
         let history = self.history.as_ref();
-        history.is_none_or(|history| history.all_over(horizon))
+        history.is_none_or(|history| history.all_over(watermark))
     }
 }

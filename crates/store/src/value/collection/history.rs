@@ -1,12 +1,11 @@
-//! What a replicated collection stores beyond the values of its elements: stamps, counters and deleted
-//! elements.
+//! What an eventually consistent collection stores beyond the values of its elements: stamps, counters and deleted elements.
 //!
 //! Each element is a [`Register`] of its own. Elements that are visible to clients are in the collection's own
 //! container, hidden ones (deleted, or counters that wait for their base) in the history's table. An entry
 //! without metadata is a plain value in the former and a tombstone in the latter.
 //!
 //! An expired field is hidden together with its value, and counts in digests as if it were visible, since
-//! replicas find it expired at different times. It can be forgotten only when the horizon has passed its
+//! replicas find it expired at different times. It can be forgotten only when the GC watermark has passed its
 //! expiry, too.
 //!
 //! A trim of a stream removes everything written before it to elements below an ID. Of two trims, one can
@@ -111,9 +110,9 @@ impl History {
             .is_some_and(|entry| entry.expire_at().is_some())
     }
 
-    /// Whether all expired fields have expired on every replica, given the horizon.
-    pub(crate) fn all_over(&self, horizon: Version) -> bool {
-        self.hidden.iter().all(|entry| is_over(entry, horizon))
+    /// Whether all expired fields have expired on every replica, given the GC watermark.
+    pub(crate) fn all_over(&self, watermark: Version) -> bool {
+        self.hidden.iter().all(|entry| is_over(entry, watermark))
     }
 
     fn unhide(&mut self, element: &[u8]) -> Option<Entry> {
@@ -130,9 +129,9 @@ impl History {
     }
 }
 
-/// Whether an expired field has expired on every replica, given the horizon. True for all other elements.
-fn is_over(entry: &Entry, horizon: Version) -> bool {
-    entry.expire_at().is_none_or(|at| at < horizon.millis())
+/// Whether an expired field has expired on every replica, given the GC watermark. True for all other elements.
+fn is_over(entry: &Entry, watermark: Version) -> bool {
+    entry.expire_at().is_none_or(|at| at < watermark.millis())
 }
 
 /// Converts an element's entry to its register.
@@ -474,10 +473,10 @@ impl Collection {
         }
     }
 
-    /// Garbage-collects the tombstones and trims of writes at or before the horizon.
-    pub fn collect(&mut self, horizon: Version) {
+    /// Garbage-collects the tombstones and trims of writes at or before the GC watermark.
+    pub fn collect(&mut self, watermark: Version) {
         if let Some(attributes) = &mut self.attributes {
-            attributes.collect(horizon);
+            attributes.collect(watermark);
         }
         self.attributes
             .take_if(|attributes| attributes.is_forgotten());
@@ -488,7 +487,7 @@ impl Collection {
         let hidden = std::mem::replace(&mut history.hidden, Table::new(seed));
         history.hidden_bytes = 0;
         for entry in hidden.into_elements() {
-            if entry.version() <= horizon && is_over(&entry, horizon) {
+            if entry.version() <= watermark && is_over(&entry, watermark) {
                 let (name, mark) = (name_of_element(entry.key()), history.mark_of(entry.key()));
                 let sums = register_of(entry, true).sums(name, mark);
                 history.sums.subtract(sums);
@@ -501,7 +500,7 @@ impl Collection {
         let may_count = self.kind == Kind::Hash && self.elements.len() > 0;
         let sums = &mut history.sums;
         history.trims.retain(|trim| {
-            let stays = trim.stamp.version > horizon || may_count;
+            let stays = trim.stamp.version > watermark || may_count;
             if !stays {
                 sums.subtract(Sums::of_hidden(trim.item()));
             }

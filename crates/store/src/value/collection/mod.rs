@@ -1,8 +1,8 @@
 //! The value of a key that is a hash, a set, a sorted set, a list or a stream.
 //!
 //! All kinds share one mechanism: elements with values in a container that suits the kind, packed in blocks or each an
-//! [`Entry`] of its own. Stream groups have an index besides, and in a replicated database there is a history. Commands
-//! read a collection through the view of its kind.
+//! [`Entry`] of its own. Stream groups have an index besides, and in an eventually consistent database there is a history.
+//! Commands read a collection through the view of its kind.
 
 mod elements;
 mod expiry;
@@ -76,7 +76,7 @@ pub(crate) struct Collection {
     /// Attributes of a stream (mark, groups, consumers, pending entries), which are kept like a hash.
     attributes: Option<Box<Collection>>,
     readers: Readers,
-    /// Stamps and deleted elements; only in a replicated database.
+    /// Stamps and deleted elements; only in an eventually consistent database.
     pub(crate) history: Option<Box<History>>,
 }
 
@@ -120,7 +120,7 @@ impl Collection {
         Collection::of(kind, Elements::new(kind, seed), seed)
     }
 
-    /// An empty collection for a database that is not replicated.
+    /// An empty collection for a linearizable database.
     pub fn plain(kind: Kind, seed: u64) -> Self {
         Collection::of(kind, Elements::plain(kind, seed), seed)
     }
@@ -251,7 +251,7 @@ impl Collection {
             + history.map_or(0, |history| history.allocated_bytes())
     }
 
-    /// Sets an element. Only for databases that are not replicated.
+    /// Sets an element. Only for linearizable databases.
     pub fn set(&mut self, element: &[u8], value: &[u8]) {
         self.set_until(element, value, None);
     }
@@ -291,7 +291,7 @@ impl Collection {
         self.insert(Entry::element(element, value, expire_at));
     }
 
-    /// Sets all elements of a block. Only for databases that are not replicated.
+    /// Sets all elements of a block. Only for linearizable databases.
     pub(crate) fn set_block(&mut self, block: BlockView<'_>) {
         if let Elements::Blocks(blocks) = &mut self.elements {
             self.readers.keep_pages(block.end(true), block.end(false));
@@ -299,7 +299,7 @@ impl Collection {
         }
     }
 
-    /// Removes an element. Only for databases that are not replicated.
+    /// Removes an element. Only for linearizable databases.
     pub fn remove(&mut self, element: &[u8]) {
         match (&mut self.elements, name_of(self.kind, element)) {
             (Elements::Blocks(blocks), Some(name)) => {
@@ -310,12 +310,12 @@ impl Collection {
         }
     }
 
-    /// Sets an attribute. Only for databases that are not replicated.
+    /// Sets an attribute. Only for linearizable databases.
     pub(crate) fn set_attribute(&mut self, name: &[u8], value: &[u8]) {
         self.attributes_mut().set(name, value);
     }
 
-    /// Removes an attribute. Only for databases that are not replicated.
+    /// Removes an attribute. Only for linearizable databases.
     pub(crate) fn remove_attribute(&mut self, name: &[u8]) {
         if let Some(attributes) = &mut self.attributes {
             attributes.remove(name);

@@ -1,4 +1,4 @@
-//! Removal of a range of elements from a list, stream or sorted set. Only for databases that are not replicated.
+//! Removal of a range of elements from a list, stream or sorted set. Only for linearizable databases.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! The duties of a collection to its [readers](crate::partition::reader). Only a database that is not replicated saves old elements.
+//! The duties of a collection to its [readers](crate::partition::reader). Only a linearizable database saves old elements.
 
 use std::sync::Arc;
 

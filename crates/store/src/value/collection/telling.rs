@@ -1,5 +1,4 @@
-//! Encodes the state of a replicated collection as stamped effects: all at once, or in slices while it keeps
-//! changing.
+//! Encodes the state of an eventually consistent collection as stamped effects: all at once, or in slices while it keeps changing.
 //!
 //! Slices need no common snapshot, since the effects can be merged in any order: elements that do not change
 //! are in some slice, and changes made meanwhile are replicated separately.

@@ -20,9 +20,9 @@ pub(crate) struct ElementsBefore {
     pub stamp: Stamp,
     /// Access bits of the entry.
     pub access: u32,
-    /// The latest write and the type that it gave the key, in a replicated partition.
+    /// The latest write and the type that it gave the key, in an eventually consistent partition.
     pub kind: Option<(Stamp, Kind)>,
-    /// The latest change of the key's expiry, in a replicated partition.
+    /// The latest change of the key's expiry, in an eventually consistent partition.
     pub expiry: Option<Expiry>,
     pub(crate) expire_at: Option<u64>,
 }

@@ -40,8 +40,7 @@ impl Entry {
         }
     }
 
-    /// Allocates an entry with a collection, which is packed if it is small. Only for databases that are not
-    /// replicated.
+    /// Allocates an entry with a collection, which is packed if it is small. Only for linearizable databases.
     pub(crate) fn with_packed(parts: &Parts<'_>, collection: Box<Collection>) -> Self {
         if can_be_small(collection.kind()) {
             let mut entry =
@@ -65,8 +64,7 @@ impl Entry {
         }
     }
 
-    /// Sets an element of a collection. Only for databases that are not replicated. The caller must update the
-    /// memory account.
+    /// Sets an element of a collection. Only for linearizable databases. The caller must update the memory account.
     pub(crate) fn set_element(&mut self, element: &[u8], value: &[u8], seed: u64) {
         self.set_until(element, value, None, seed);
     }
@@ -84,7 +82,7 @@ impl Entry {
         }
     }
 
-    /// Sets a hash field that expires at `at`. Only for databases that are not replicated.
+    /// Sets a hash field that expires at `at`. Only for linearizable databases.
     pub(crate) fn set_field(&mut self, field: &[u8], value: &[u8], at: u64, seed: u64) {
         self.set_until(field, value, Some(at), seed);
     }
@@ -146,7 +144,7 @@ impl Entry {
         collection.is_some_and(|collection| collection.is_lapsed(now_ms))
     }
 
-    /// Removes an element of a collection. Only for databases that are not replicated.
+    /// Removes an element of a collection. Only for linearizable databases.
     pub(crate) fn remove_element(&mut self, element: &[u8]) {
         if self.is_packed() {
             SmallMut(self).remove(element);
@@ -155,7 +153,7 @@ impl Entry {
         }
     }
 
-    /// Sets all elements of an effect's block. Only for databases that are not replicated.
+    /// Sets all elements of an effect's block. Only for linearizable databases.
     pub(crate) fn set_block(&mut self, block: BlockView<'_>, seed: u64) {
         let converted = block.for_memory();
         let block = converted.as_ref().map_or(block, |block| block.view());
@@ -172,8 +170,7 @@ impl Entry {
         }
     }
 
-    /// Removes the elements within bounds. Returns those that are still to be freed. Only for databases that are not
-    /// replicated.
+    /// Removes the elements within bounds. Returns those that are still to be freed. Only for linearizable databases.
     pub(crate) fn remove_range(&mut self, bounds: Bounds<'_>) -> Option<Entry> {
         if self.is_packed() {
             SmallMut(self).remove_range(bounds);

@@ -10,11 +10,11 @@
 //! | +2 | length of the value; 0 for a growable buffer or a collection that is not packed |
 //! | +8 | expiry, Unix milliseconds, only with the flag `EXPIRES` |
 //! | +2 | incarnation of the last change, only with the flag `INCARNATION` |
-//! | +8 | pointer to the metadata of a replicated key, only with the flag `METADATA` |
+//! | +8 | pointer to the metadata of an eventually consistent key, only with the flag `METADATA` |
 //! | … | the key |
 //! | … | the value inline, or a pointer: to its bytes or a growable buffer (flag `BOXED`), or to a collection (encoding `OBJECT`) |
 //!
-//! An element of a collection needs no version unless replicas merge it. If its value is short, its entry is
+//! An element of a collection needs a version only in an eventually consistent database. If its value is short, its entry is
 //! *bare*: flags, 1 or 3 bytes for the length of the name, one for that of the value unless it is empty, expiry, name, value.
 //!
 //! A small collection is not a separate object: with the flag `PACKED` it is stored inline like a string.
@@ -89,7 +89,7 @@ pub struct Parts<'a> {
     pub expire_at: Option<u64>,
     /// Version of the change that creates the entry.
     pub version: Version,
-    /// Incarnation of that change; 0 in a database that is not replicated.
+    /// Incarnation of that change; 0 in a linearizable database.
     pub incarnation: Incarnation,
     /// 24 bits of LRU or LFU state.
     pub access: u32,
@@ -376,7 +376,7 @@ impl Entry {
         self.write(VERSION_AT, &version.to_bits().to_ne_bytes());
     }
 
-    /// Incarnation of the last change; 0 in a database that is not replicated.
+    /// Incarnation of the last change; 0 in a linearizable database.
     pub fn incarnation(&self) -> Incarnation {
         let flags = self.flags();
         if flags & INCARNATION == 0 {

@@ -1,4 +1,4 @@
-//! Module values in a partition. `coterie_types` has the traits through which the store reaches them.
+//! Module values in an entry. `coterie_types` has the traits through which the store reaches them.
 //!
 //! A module value is stored and merged like a string, but a large one is copied in parts. Entries share it by reference, which makes
 //! the copies for rollbacks cheap, and an edit works on a snapshot while another entry still has the value.

@@ -62,7 +62,7 @@ impl KeyState {
         state
     }
 
-    /// Unpacks an entry that was written before the database was replicated.
+    /// Unpacks an entry that was written before the database became eventually consistent.
     pub fn adopt(mut entry: Entry, incarnation: Incarnation, seed: u64) -> Self {
         entry.unpack(seed);
         let stamp = Stamp::new(entry.version(), incarnation);
@@ -111,9 +111,9 @@ impl KeyState {
         let is_live = shown.is_some() || shows_collection;
         let is_marked = register.is_empty() && self.expiry.is_none() && self.kind.is_none();
         if !is_live && is_marked && self.collection.is_none() {
-            let is_horizon =
-                self.mark.incarnation == NOBODY && self.mark.version <= context.horizon;
-            let tells = self.mark > Stamp::ZERO && !is_horizon;
+            let is_watermark =
+                self.mark.incarnation == NOBODY && self.mark.version <= context.watermark;
+            let tells = self.mark > Stamp::ZERO && !is_watermark;
             return tells.then(|| (self.mark_entry(key), false));
         }
         let expire_at = self.expiry.filter(|_| is_live).and_then(|(_, at)| at);
@@ -187,7 +187,7 @@ impl KeyState {
         })
     }
 
-    /// Packs the state into an entry for a database that is not replicated, which keeps only what clients see.
+    /// Packs the state into an entry for a linearizable database, which keeps only what clients see.
     pub(crate) fn into_plain(mut self, key: &[u8], context: Context) -> Option<Entry> {
         let mark = self.mark(context);
         let stand_in = self.take_stand_in();

@@ -1,4 +1,4 @@
-//! Reads the replicated state of a key from its entry without unpacking it: for digests, and the next part of a
+//! Reads the state of an eventually consistent key from its entry without unpacking it: for digests, and the next part of a
 //! counter.
 
 use coterie_protocol::{Incarnation, Stamp, Version};
@@ -65,8 +65,8 @@ impl<'a> Known<'a> {
         if let Some((stamp, kind)) = self.kind.filter(|(stamp, _)| *stamp != written) {
             sums.add_to(false, plain_item(Item::Kind, kind as u64, stamp));
         }
-        let is_horizon = self.mark.incarnation == NOBODY;
-        if self.mark.version > context.horizon && !is_horizon && !self.register.has_value() {
+        let is_watermark = self.mark.incarnation == NOBODY;
+        if self.mark.version > context.watermark && !is_watermark && !self.register.has_value() {
             sums.add_to(false, plain_item(Item::Mark, 0, self.mark));
         }
         sums
@@ -175,7 +175,7 @@ pub(crate) fn next_part(
     let state = entry.map(|(entry, is_live)| KeyState::of(entry.duplicate(), is_live));
     let mut register = state.map_or_else(Register::default, |state| state.register);
     register.raise(mark);
-    register.next_part(incarnation, delta, mark, context.horizon)
+    register.next_part(incarnation, delta, mark, context.watermark)
 }
 
 /// Returns the base for a sketch that is derived from the present value of a key, given its entry.
@@ -184,7 +184,7 @@ pub(crate) fn next_base(entry: Option<(&Entry, bool)>, context: Context) -> Stam
     let state = entry.map(|(entry, is_live)| KeyState::of(entry.duplicate(), is_live));
     let mut register = state.map_or_else(Register::default, |state| state.register);
     register.raise(mark);
-    register.next_base(mark, context.horizon)
+    register.next_base(mark, context.watermark)
 }
 
 /// Like [`next_part`], for a field of a hash.
@@ -203,5 +203,5 @@ pub(crate) fn next_field_part(
     let mark = mark.max(collection.map_or(Stamp::ZERO, |all| all.mark_of(field)));
     let mut register = collection.map_or_else(Register::default, |all| all.register(field));
     register.raise(mark);
-    register.next_part(incarnation, delta, mark, context.horizon)
+    register.next_part(incarnation, delta, mark, context.watermark)
 }

@@ -1,4 +1,4 @@
-//! Replicated state of a key, and how changes are merged into it.
+//! The state of an eventually consistent key, and how changes are merged into it.
 //!
 //! A product of join semilattices (Shapiro, Preguiça, Baquero and Zawirski, "Conflict-free Replicated Data
 //! Types", 2011): a mark (the stamp at or before which every write is deleted), the latest write and its type,
@@ -30,7 +30,7 @@ use crate::value::module::{self, Tag};
 use crate::value::register::{Content, NOBODY, Part, Register, before, behind};
 use crate::value::stub::Stub;
 
-/// Complete replicated state of a key, unpacked from its entry to merge changes.
+/// Complete state of an eventually consistent key, unpacked from its entry to merge changes.
 pub(crate) struct KeyState {
     mark: Stamp,
     kind: Option<(Stamp, Kind)>,
@@ -73,7 +73,7 @@ pub(crate) struct Context {
     /// Every write to the database at or before this stamp is deleted.
     pub floor: Stamp,
     /// A change from at or before this version to an unknown key or element came too late, and is discarded.
-    pub horizon: Version,
+    pub watermark: Version,
     /// Seed of the partition's hashes.
     pub seed: u64,
 }
@@ -94,12 +94,12 @@ impl KeyState {
         }
     }
 
-    /// The state of a key of which nothing is known: every write from before the horizon is deleted.
+    /// The state of a key of which nothing is known: every write from before the GC watermark is deleted.
     pub fn unknown(access: u32, context: Context) -> Self {
         KeyState {
-            mark: match context.horizon {
+            mark: match context.watermark {
                 Version::ZERO => Stamp::ZERO,
-                horizon => behind(horizon),
+                watermark => behind(watermark),
             },
             ..KeyState::new(access)
         }
@@ -352,7 +352,7 @@ impl KeyState {
         change: impl FnOnce(&mut Register, Stamp) -> Merged,
     ) -> Merged {
         let is_known = name.of(self.collection.as_deref(), Collection::knows);
-        if is_known != Some(true) && stamp.version <= context.horizon {
+        if is_known != Some(true) && stamp.version <= context.watermark {
             return Merged::Known;
         }
         let mark = match kind {
@@ -403,7 +403,7 @@ impl KeyState {
         if stamp <= mark {
             return Merged::Superseded;
         }
-        if stamp.version <= context.horizon {
+        if stamp.version <= context.watermark {
             return Merged::Known;
         }
         self.collection_mut(mark, context).trim(stamp, below)
@@ -517,12 +517,12 @@ impl KeyState {
         Some(self)
     }
 
-    /// Removes the tombstones of elements deleted at or before the horizon. Returns whether others remain.
+    /// Removes the tombstones of elements deleted at or before the GC watermark. Returns whether others remain.
     pub fn collect(&mut self, context: Context) -> bool {
         let Some(collection) = &mut self.collection else {
             return false;
         };
-        collection.collect(context.horizon);
+        collection.collect(context.watermark);
         let remain = collection.has_hidden();
         self.normalize(context);
         remain

@@ -25,7 +25,7 @@ const STEP_MIN: i64 = 16;
 /// Number of elements to move at first on each side of an insertion that has no room.
 const NEIGHBOURS: usize = 2;
 
-/// Sort key of an element in a list: a number, then the incarnation that chose it, so that no two nodes create the
+/// Sort key of an element in a list: a number, then the incarnation of the node that chose it, so that no two nodes create the
 /// same one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Position([u8; 10]);
