@@ -13,10 +13,37 @@ use coterie_replication::{Replication, Routes};
 use crate::batch::Batch;
 use crate::clients::outstanding::{HeldReply, IfDiscarded, Led, Outstanding, Read, Subject};
 use crate::node::Node;
-use crate::routing::router::Levels;
+use crate::routing::router::{Here, Levels, LocalRoute};
 use crate::routing::{batching, subject_of};
 use crate::session::Session;
 use crate::spec::{CommandSpec, Flags};
+
+/// The changes on which a reply is based, by their ends in this node's log.
+#[derive(Clone, Copy)]
+pub(crate) struct Basis {
+    /// The record of its own transaction, if that has changed anything.
+    written: Option<LogOffset>,
+    /// The last change that it may have read at a leader.
+    read: Option<LogOffset>,
+}
+
+impl Basis {
+    #[inline(always)]
+    pub fn written(end: LogOffset) -> Basis {
+        Basis {
+            written: Some(end),
+            read: None,
+        }
+    }
+
+    #[inline(always)]
+    pub fn read(end: Option<LogOffset>) -> Basis {
+        Basis {
+            written: None,
+            read: end,
+        }
+    }
+}
 
 /// Returns the end of the last change that the reply of a command at a leader may be based on.
 #[inline(always)]
@@ -58,14 +85,17 @@ fn seen_of_keys(
 pub(crate) fn await_record(
     node: &Node,
     outstanding: &mut Outstanding,
-    here: Option<&(PartitionId, Levels)>,
+    here: Here<'_>,
     synced: bool,
-    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+    basis: Basis,
     batch: &mut Batch,
 ) {
     if let Some(here) = here {
-        await_replicas(node, outstanding, here, synced, (record, seen), batch);
-    } else if let Some(end) = record.or_else(|| synced.then(|| node.engine.log().appended())) {
+        await_replicas(node, outstanding, here, synced, basis, batch);
+    } else if let Some(end) = basis
+        .written
+        .or_else(|| synced.then(|| node.engine.log().appended()))
+    {
         outstanding.barrier.add_local(end, synced);
     }
 }
@@ -74,9 +104,9 @@ pub(crate) fn await_record(
 fn await_replicas(
     node: &Node,
     outstanding: &mut Outstanding,
-    (partition, levels): &(PartitionId, Levels),
+    route @ LocalRoute { partition, levels }: &LocalRoute,
     synced: bool,
-    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+    basis: Basis,
     batch: &mut Batch,
 ) {
     if levels.term.is_some()
@@ -85,9 +115,11 @@ fn await_replicas(
         // Keeps the leases renewed.
         replication.transport.activity().note_work();
         let leaders = &replication.linearizable.leaders;
-        if record.is_some()
+        if basis.written.is_some()
             || synced
-            || seen.is_some_and(|end| !leaders.was_committed(*partition, end))
+            || basis
+                .read
+                .is_some_and(|end| !leaders.was_committed(*partition, end))
         {
             let current;
             let routes = match &batch.routes {
@@ -97,26 +129,20 @@ fn await_replicas(
                     &current
                 }
             };
-            await_commit(
-                (replication, routes),
-                outstanding,
-                (*partition, levels),
-                synced,
-                (record, seen),
-            );
+            await_commit((replication, routes), outstanding, route, synced, basis);
         }
         // A leader reads alone only under its lease (R8). The request came before the batch began, so a lease at that time
         // shows that no other node had led by then. Without one, the commit stage has to confirm the read.
         let is_leased = |term| leaders.has_lease(*partition, term, batch.began_ns);
         batch.unsure = levels
             .term
-            .filter(|term| record.is_none() && !is_leased(*term));
+            .filter(|term| basis.written.is_none() && !is_leased(*term));
         return;
     }
     if levels.follower.is_some() {
         return await_own_log(node, outstanding, synced);
     }
-    await_quorums(node, outstanding, levels, synced, record);
+    await_quorums(node, outstanding, levels, synced, basis.written);
 }
 
 /// Makes a reply wait for the write quorums of an eventually consistent database.
@@ -153,11 +179,14 @@ pub(crate) fn await_own_log(node: &Node, outstanding: &mut Outstanding, synced: 
 pub(crate) fn await_commit(
     (replication, routes): (&Replication, &Routes),
     outstanding: &mut Outstanding,
-    (partition, levels): (PartitionId, &Levels),
+    &LocalRoute {
+        partition,
+        ref levels,
+    }: &LocalRoute,
     synced: bool,
-    (record, seen): (Option<LogOffset>, Option<LogOffset>),
+    basis: Basis,
 ) {
-    let (Some(term), Some(end)) = (levels.term, record.or(seen)) else {
+    let (Some(term), Some(end)) = (levels.term, basis.written.or(basis.read)) else {
         return;
     };
     let quorums = match levels.write.is_empty() {
@@ -168,7 +197,7 @@ pub(crate) fn await_commit(
     let leaders = &replication.linearizable.leaders;
     // A replica that follows another leader acknowledges records without applying them. It ends this term first, which
     // `is_settled` notices.
-    if record.is_none()
+    if basis.written.is_none()
         && quorums
             .clone()
             .all(|quorum| replication.is_committed(quorum, end, partition))
@@ -182,7 +211,7 @@ pub(crate) fn await_commit(
         partition,
         term,
         end,
-        is_own: record.is_some(),
+        is_own: basis.written.is_some(),
     });
 }
 
@@ -191,11 +220,11 @@ pub(crate) fn await_commit(
 pub(crate) fn hold_reply(
     session: &mut Session,
     batch: &mut Batch,
-    here: Option<&(PartitionId, Levels)>,
+    here: Here<'_>,
     (spec, request): (&CommandSpec, Request<'_>),
     reply: Range<usize>,
 ) {
-    let Some((partition, levels)) = here else {
+    let Some(LocalRoute { partition, levels }) = here else {
         return;
     };
     let is_final = batch.unsure.is_none() && batch.seen.is_empty();
@@ -229,7 +258,7 @@ pub(crate) fn hold_publication(session: &mut Session, request: Request<'_>, repl
 #[inline(always)]
 pub(crate) fn hold_unlogged(
     session: &mut Session,
-    (partition, levels): &(PartitionId, Levels),
+    LocalRoute { partition, levels }: &LocalRoute,
     request: Request<'_>,
     reply: Range<usize>,
 ) {

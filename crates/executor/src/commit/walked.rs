@@ -9,9 +9,9 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_store::{Partition, View};
 
 use crate::clients::outstanding::Outstanding;
-use crate::conditions::{await_commit, await_own_log};
+use crate::conditions::{Basis, await_commit, await_own_log};
 use crate::node::Node;
-use crate::routing::router::Levels;
+use crate::routing::router::{Levels, LocalRoute};
 use crate::session::Origin;
 
 /// A node's data, and the changes that a walk has met in the partitions that it leads.
@@ -53,8 +53,17 @@ impl Walked {
                 ..Levels::default()
             };
             let cluster = (&**replication, &*replication.routes());
-            let seen = (None, Some(end));
-            await_commit(cluster, &mut self.seen.lock(), (id, &levels), synced, seen);
+            let route = LocalRoute {
+                partition: id,
+                levels,
+            };
+            await_commit(
+                cluster,
+                &mut self.seen.lock(),
+                &route,
+                synced,
+                Basis::read(Some(end)),
+            );
         }
     }
 

@@ -23,7 +23,7 @@ use crate::clients::blocked::Waiting;
 use crate::context::Context;
 use crate::node::Node;
 use crate::offload::narrowing;
-use crate::routing::router::{Levels, may_lock_any};
+use crate::routing::router::{LocalRoute, may_lock_any};
 use crate::session::{Origin, Session, track_read};
 use crate::spec::routing_keys::NO_KEY;
 use crate::spec::{Awaited, CommandSpec, Flags, Handler, Locks, Parts, ScriptHandler};
@@ -44,7 +44,7 @@ pub(crate) fn run_with_links(
 ) -> Result<Option<Deferred>, CommandError> {
     let leads = opening
         .here
-        .is_some_and(|(_, it)| it.term.is_some() && it.follower.is_none());
+        .is_some_and(|it| it.levels.term.is_some() && it.levels.follower.is_none());
     if opening.batch.routes.is_some() && !leads {
         return Err(CommandError::NotLocked);
     }
@@ -104,14 +104,14 @@ fn run_script(
     if reach.keys.is_empty()
         && opening
             .here
-            .is_some_and(|(_, it)| it.term.is_some() || !it.write.is_empty())
+            .is_some_and(|it| it.levels.term.is_some() || !it.levels.write.is_empty())
     {
         reach.keys.push(NO_KEY);
     }
     let database = opening.session.origin.database;
     let compared = opening
         .here
-        .and_then(|(id, levels)| Some((*id, levels.read?)));
+        .and_then(|it| Some((it.partition, it.levels.read?)));
     loop {
         let mut payload = std::mem::take(&mut opening.session.payload);
         let (mut missed_key, mut seen) = (None, Vec::new());
@@ -171,7 +171,7 @@ pub(crate) struct Data<'r> {
     /// Its handler.
     pub handler: fn(&mut Call<'_, '_>) -> CommandResult,
     /// In a cluster, its partition and the quorums that it must reach.
-    pub here: Option<&'r (PartitionId, Levels)>,
+    pub here: Option<&'r LocalRoute>,
     /// Whether it may block for data, or already has.
     pub patience: Patience<'r>,
 }
@@ -216,7 +216,7 @@ fn lock_and_run(step: &mut Step<'_>, payload: &mut Vec<u8>) -> Result<Ran, Comma
     let (data @ Data { spec, request, .. }, moment) = (step.data, step.moment());
     let (node, session, batch) = (step.cx.node, &*step.cx.session, &mut *step.cx.batch);
     let has_id =
-        session.request.operation.is_some() && data.here.is_some_and(|it| it.1.term.is_some());
+        session.request.operation.is_some() && data.here.is_some_and(|it| it.levels.term.is_some());
     let mut keys;
     let scope = match (spec.locks, batch.partition.take()) {
         (Locks::Keys, Some(partition)) => Scope::Partition(partition),
@@ -352,7 +352,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
 #[cold]
 fn resent(session: &Session, data: &Data<'_>) -> Option<Once> {
     let keys = data.spec.keys.of(data.request);
-    Once::of(session, &data.here?.1, keys).filter(Once::is_resent)
+    Once::of(session, &data.here?.levels, keys).filter(Once::is_resent)
 }
 
 /// Lets a command wait that has found no data. Its keys must still be locked, so that no change is missed.

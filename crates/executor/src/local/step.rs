@@ -8,11 +8,11 @@ use coterie_engine::{Moment, Transaction};
 use super::handler::call_data;
 use super::idempotency::Once;
 use super::{Data, digests, moment_of};
-use crate::conditions::{await_record, seen_by};
+use crate::conditions::{Basis, await_record, seen_by};
 use crate::context::Context;
 use crate::local::key_locks;
 use crate::routing::follower;
-use crate::routing::router::{may_execute, not_led};
+use crate::routing::router::{LocalRoute, may_execute, not_led};
 use crate::spec::routing_keys::NO_KEY;
 use crate::{CommandError, CommandResult, Flags, reply};
 
@@ -29,7 +29,7 @@ impl Step<'_> {
     #[inline(always)]
     pub fn moment(&self) -> Moment {
         let mut moment = moment_of(self.cx.session, self.cx.batch);
-        if let Some(freshness) = self.data.here.and_then(|(_, it)| it.follower) {
+        if let Some(freshness) = self.data.here.and_then(|it| it.levels.follower) {
             moment.now_ms = follower::time_of(freshness, self.cx.batch);
         }
         moment
@@ -63,7 +63,7 @@ impl Step<'_> {
     ) -> CommandResult {
         let (Data { spec, request, .. }, mut once) = (self.data, None);
         let identity;
-        if let Some((_, levels)) = self.data.here {
+        if let Some(LocalRoute { levels, .. }) = self.data.here {
             if let Some(freshness) = levels.follower
                 && let Some(replication) = self.cx.node.replication()
             {
@@ -164,18 +164,19 @@ impl Step<'_> {
     #[inline(always)]
     fn note_read(&mut self, transaction: &mut Transaction<'_>) {
         let (Data { spec, request, .. }, cx, here) = (self.data, &mut self.cx, self.data.here);
-        if let Some((partition, quorum)) = here.and_then(|(id, it)| Some((*id, it.read?))) {
+        if let Some((partition, quorum)) = here.and_then(|it| Some((it.partition, it.levels.read?)))
+        {
             let place = (partition, cx.session.origin.database);
             cx.batch.seen = digests(transaction, (spec, request), place, quorum);
         }
         // A record comes after everything that its transaction has read.
         if !transaction.has_changes() {
-            let seen = match here.and_then(|(_, it)| it.term) {
+            let seen = match here.and_then(|it| it.levels.term) {
                 Some(_) => seen_by(cx.node, transaction, spec, request),
                 None => None,
             };
-            let (outstanding, ends) = (&mut cx.session.outstanding, (None, seen));
-            await_record(cx.node, outstanding, here, self.synced, ends, cx.batch);
+            let (outstanding, basis) = (&mut cx.session.outstanding, Basis::read(seen));
+            await_record(cx.node, outstanding, here, self.synced, basis, cx.batch);
         }
     }
 
@@ -196,9 +197,16 @@ impl Step<'_> {
     #[inline(always)]
     pub(crate) fn await_record(&mut self, end: Option<LogOffset>) {
         let (cx, here, synced) = (&mut self.cx, self.data.here, self.synced);
-        if end.is_some() {
+        if let Some(end) = end {
             let outstanding = &mut cx.session.outstanding;
-            await_record(cx.node, outstanding, here, synced, (end, None), cx.batch);
+            await_record(
+                cx.node,
+                outstanding,
+                here,
+                synced,
+                Basis::written(end),
+                cx.batch,
+            );
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use coterie_base::working_memory::Overdraft;
 use coterie_engine::transaction::long_commands::Needs;
-use coterie_protocol::{OwnedRequest, PartitionId, Request};
+use coterie_protocol::{OwnedRequest, Request};
 use tokio::task::JoinError;
 
 use super::handlers;
@@ -27,7 +27,7 @@ use crate::pipeline::prefetch::{Prepared, locate};
 use crate::pipeline::{FrontEnd, flush};
 use crate::reply::{write_error, write_failure};
 use crate::retry::delay_after;
-use crate::routing::router::{Here, Levels, Way};
+use crate::routing::router::{Here, LocalRoute, Way};
 use crate::routing::{self, Routed, follower, route};
 use crate::session::{Session, multi, track_read};
 use crate::spec::{Flags, Handler, Parts};
@@ -100,7 +100,7 @@ impl Context<'_> {
     pub(crate) fn dispatch(
         &mut self,
         call @ (command, request): Found<'_>,
-    ) -> ControlFlow<Outcome, Option<(PartitionId, Levels)>> {
+    ) -> ControlFlow<Outcome, Option<LocalRoute>> {
         let (node, session, spec) = (self.node, &mut *self.session, command.spec);
         if multi::is_queued(session, spec) {
             return Break(self.enqueue(call));
@@ -233,7 +233,7 @@ impl Context<'_> {
         here: Here<'_>,
         error: &CommandError,
     ) -> Option<Outcome> {
-        let ((command, request), freshness) = (call, here.and_then(|(_, it)| it.follower));
+        let ((command, request), freshness) = (call, here.and_then(|it| it.levels.follower));
         if error.lacks_memory() {
             self.out.shrink_to_fit();
             (self.session.outstanding.memory).track(self.node.engine.working_memory(), self.out);

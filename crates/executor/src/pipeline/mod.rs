@@ -15,7 +15,7 @@ mod write_group;
 
 use std::ops::ControlFlow::{self, Break};
 
-use coterie_protocol::{PartitionId, Request};
+use coterie_protocol::Request;
 use coterie_store::{PREFETCH_KEYS, Prefetch};
 use smallvec::SmallVec;
 
@@ -23,7 +23,7 @@ use crate::admission::Source;
 use crate::context::Context;
 use crate::forward::batching;
 use crate::routing::reroute;
-use crate::routing::router::Levels;
+use crate::routing::router::LocalRoute;
 use crate::session::Session;
 use crate::table::Command;
 use attempt::Outcome;
@@ -162,7 +162,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
     #[inline(always)]
     fn attempt(
         &mut self,
-        route: &mut Option<(PartitionId, Levels)>,
+        route: &mut Option<LocalRoute>,
         payload: &mut Option<Vec<u8>>,
     ) -> ControlFlow<Outcome> {
         let (cx, next @ (request, prepared)) = (&mut self.cx, &self.rest[0]);
@@ -178,7 +178,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
         let keyed = Keyed::of(next).filter(|_| self.may_share && !cx.node.long_commands.is_any());
         // A short command on one key skips `dispatch` on a single node, and in a cluster if the previous route fits it.
         let rerouted = match (keyed, route.as_mut()) {
-            (Some(keyed), Some((partition, levels))) if CLUSTERED => {
+            (Some(keyed), Some(LocalRoute { partition, levels })) if CLUSTERED => {
                 let rerouted = reroute(cx, (command, *request), keyed.partition, levels);
                 (*partition, levels.term) = (keyed.partition, rerouted.and_then(|it| it.term));
                 rerouted.is_some()

@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::pipeline::attempt::Outcome;
 use crate::pipeline::prefetch::Prepared;
 use crate::routing::reroute;
-use crate::routing::router::{Here, may_execute};
+use crate::routing::router::{Here, LocalRoute, may_execute};
 use crate::session::{ReplyMode, Session};
 use crate::table::Command;
 use crate::{Call, Categories, CommandResult, Flags, Handler, Locks, OffloadPolicy, Patience};
@@ -157,7 +157,7 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
             && (!node.has_memory_limit(&cx.batch.config) || node.engine.tiering().keeps_limit())
             && transaction.is_unobserved()
             && (node.engine.waited_keys().is_empty() || !transaction.has_changes() || !is_waited_for(node, done.call()));
-        let (true, Some((_, levels))) = (shares, here) else {
+        let (true, Some(LocalRoute { levels, .. })) = (shares, here) else {
             return shares.then_some(next);
         };
         let rerouted = reroute(cx, next.call(), next.partition, levels)?;

@@ -14,7 +14,7 @@ use coterie_replication::{Replication, Routes};
 use coterie_store::{ConsistencyMode, Partition};
 
 use super::Routed;
-use super::router::Levels;
+use super::router::{Levels, LocalRoute};
 use crate::batch::Batch;
 use crate::delay::Delay;
 use crate::node::Node;
@@ -153,7 +153,7 @@ pub(super) fn route(
     let permit = || batch.read_index.as_ref()?.permit(partition);
     let is_permitted =
         has_index(batch, ticket, partition) && (is_one_key || permit()?.term == term);
-    is_permitted.then_some(Routed::Here(Some((partition, levels))))
+    is_permitted.then_some(Routed::Here(Some(LocalRoute { partition, levels })))
 }
 
 /// Returns whether a read has no key after its first. Outside a group, only the leader reads several together (F7).

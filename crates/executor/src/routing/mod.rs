@@ -34,7 +34,7 @@ use crate::session::follower_reads::FollowerReads;
 use crate::session::{Session, multi};
 use crate::spec::{Categories, CommandSpec, Flags, Handler};
 use follower::Freshness;
-use router::{Levels, Router, Way, not_led};
+use router::{Levels, LocalRoute, Router, Way, not_led};
 
 /// Maximum number of times that a request waits for the replica that its partition moves to.
 const WAITS_MAX: u8 = 100;
@@ -48,7 +48,7 @@ const CONNECTED_WITHIN_MS: u64 = 5000;
 /// How a request is executed.
 pub(crate) enum Routed {
     /// On this node. In a cluster, with its partition and the quorums that it must reach.
-    Here(Option<(PartitionId, Levels)>),
+    Here(Option<LocalRoute>),
     /// On another node, or in parts. With the order that it keeps among the connection's requests.
     Elsewhere(Way, Order),
     /// Not yet: it has to be routed again after this delay.
@@ -84,7 +84,7 @@ pub(crate) fn route(
             term: Some(term),
             ..Levels::default()
         };
-        return Ok(Routed::Here(Some((partition, levels))));
+        return Ok(Routed::Here(Some(LocalRoute { partition, levels })));
     }
     if let Some(routed) = follower::route((node, replication), session, (spec, request), batch) {
         return Ok(routed);
@@ -148,46 +148,15 @@ fn route_in_cluster(
     if messages::follows_writes(node, routes, session, spec, request) {
         return Ok(Routed::Later(Delay::EarlierReplies));
     }
-    match spec.handler {
-        Handler::Data(_) | Handler::Script(_) => {}
-        // A deferred write changes keys only by commands of its own, which are routed.
-        Handler::Deferred(_) if spec.flags.contains(Flags::WRITE) => return Ok(Routed::Here(None)),
-        Handler::Deferred(_) if spec.keys.of(request).len() > 0 => {}
-        // Transaction commands route the commands of the transaction themselves.
-        Handler::Transaction(_) if !spec.categories.contains(Categories::TRANSACTION) => {}
-        _ if session.outstanding.orders_commands() && may_affect_requests(spec) => {
-            return Ok(Routed::Later(Delay::EarlierReplies));
-        }
-        // A write whose changes are discarded is executed again: with the same settings, and before a `WAIT` asks for it.
-        _ if !session.outstanding.led.is_empty()
-            && (matches!(spec.handler, Handler::Deferred(_))
-                || multi::flags(session, spec).contains(Flags::ABOUT_CONNECTION)) =>
-        {
-            return Ok(Routed::Later(Delay::EarlierReplies));
-        }
-        // A publisher that outran a link would lose messages, and starve the replication that shares the link.
-        _ if is_congested(node, spec, request, session.request.waits < PUBLISHER_WAITS) => {
-            session.request.waits = PUBLISHER_WAITS.min(session.request.waits + 1);
-            return Ok(Routed::Later(Delay::Leader));
-        }
-        _ => return Ok(Routed::Here(None)),
+    if !is_routed_by_keys(spec, request) {
+        return Ok(delay_without_keys(node, session, spec, request)
+            .map_or(Routed::Here(None), Routed::Later));
     }
     if session.outstanding.woken.is_some() {
         return Ok(Routed::Later(Delay::EarlierReplies));
     }
-    // Fast path for caches: a read that this node answers alone needs none of the following checks.
-    if spec.flags.contains(Flags::READONLY)
-        && !spec.flags.contains(Flags::BEFORE_WRITE)
-        && !matches!(spec.handler, Handler::Script(_))
-        && !session.outstanding.orders_commands()
-    {
-        let local =
-            session.origin.consistency.local_reads && session.origin.consistency.read.is_none();
-        let level = local.then_some(topology::Quorum::Count(1));
-        let level = level.or(session.origin.consistency.read);
-        if routes.answers_all_reads(session.origin.database, level) {
-            return Ok(Routed::Here(None));
-        }
+    if is_read_alone(routes, session, spec) {
+        return Ok(Routed::Here(None));
     }
     let router = Router {
         node,
@@ -195,36 +164,142 @@ fn route_in_cluster(
         routes,
         session,
     };
-    let way = match router.route(spec, request) {
-        Err(error) if !session.origin.client.is_patient() => return Err(refuse(session, error)),
-        Err(error)
-            if matches!(error, CommandError::NotLed)
-                && may_wait(replication, routes, session, spec, request)
-                || is_connecting(&router, &error, spec, request) =>
-        {
-            if session.origin.forwarded {
-                return Err(not_led(&session.origin));
-            }
-            session.request.waits += 1;
-            let key = spec.keys.of(request).next().unwrap_or_default();
-            let partition = node.engine.store().partition_of(key);
-            return Ok(Routed::Later(Delay::Election(partition)));
+    match router.route(spec, request) {
+        Ok(way) => Ok(keep_order(
+            node,
+            session,
+            spec,
+            request,
+            (replication, routes, guard),
+            way,
+        )),
+        Err(error) => wait_or_refuse(node, session, spec, request, (replication, routes), error)
+            .map(Routed::Later),
+    }
+}
+
+/// Returns whether the partitions of a command decide where it is executed. All others stay on this node.
+#[inline(always)]
+fn is_routed_by_keys(spec: &CommandSpec, request: Request<'_>) -> bool {
+    match spec.handler {
+        Handler::Data(_) | Handler::Script(_) => true,
+        // A deferred write changes keys only by commands of its own, which are routed.
+        Handler::Deferred(_) => {
+            !spec.flags.contains(Flags::WRITE) && spec.keys.of(request).len() > 0
         }
-        Err(_) if session.request.waits < WAITS_MAX && is_moving(node, routes, spec, request) => {
-            session.request.waits += 1;
-            return Ok(Routed::Later(Delay::Moving));
-        }
-        Err(error) if session.request.waits >= WAITS_MAX => return Err(refuse(session, error)),
-        routed => routed?,
+        // Transaction commands route the commands of the transaction themselves.
+        Handler::Transaction(_) => !spec.categories.contains(Categories::TRANSACTION),
+        _ => false,
+    }
+}
+
+/// Returns what a command that stays on this node must wait for, so that it disturbs no outstanding request.
+#[inline(always)]
+fn delay_without_keys(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+) -> Option<Delay> {
+    let is_deferred = matches!(spec.handler, Handler::Deferred(_));
+    if is_deferred && spec.flags.contains(Flags::WRITE) {
+        return None;
+    }
+    if session.outstanding.orders_commands() && may_affect_requests(spec) {
+        return Some(Delay::EarlierReplies);
+    }
+    // A write whose changes are discarded is executed again: with the same settings, and before a `WAIT` asks for it.
+    if !session.outstanding.led.is_empty()
+        && (is_deferred || multi::flags(session, spec).contains(Flags::ABOUT_CONNECTION))
+    {
+        return Some(Delay::EarlierReplies);
+    }
+    // A publisher that outran a link would lose messages, and starve the replication that shares the link.
+    if is_congested(node, spec, request, session.request.waits < PUBLISHER_WAITS) {
+        session.request.waits = PUBLISHER_WAITS.min(session.request.waits + 1);
+        return Some(Delay::Leader);
+    }
+    None
+}
+
+/// Fast path for caches: returns whether this node answers a read alone, whatever its keys.
+#[inline(always)]
+fn is_read_alone(routes: &Routes, session: &Session, spec: &CommandSpec) -> bool {
+    let origin = &session.origin;
+    let level = || {
+        origin.consistency.read.or(origin
+            .consistency
+            .local_reads
+            .then_some(topology::Quorum::Count(1)))
     };
+    spec.flags.contains(Flags::READONLY)
+        && !spec.flags.contains(Flags::BEFORE_WRITE)
+        && !matches!(spec.handler, Handler::Script(_))
+        && !session.outstanding.orders_commands()
+        && routes.answers_all_reads(origin.database, level())
+}
+
+/// Returns what a request without a route waits for: an election, or the new replica of a partition that moves.
+///
+/// # Errors
+/// It can't wait, or has waited long enough. Nothing was done (I3).
+#[cold]
+fn wait_or_refuse(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    (replication, routes): (&Replication, &Routes),
+    error: CommandError,
+) -> Result<Delay, CommandError> {
+    if !session.origin.client.is_patient() {
+        return Err(refuse(session, error));
+    }
+    let router = Router {
+        node,
+        replication,
+        routes,
+        session,
+    };
+    if matches!(error, CommandError::NotLed)
+        && may_wait(replication, routes, session, spec, request)
+        || is_connecting(&router, &error, spec, request)
+    {
+        if session.origin.forwarded {
+            return Err(not_led(&session.origin));
+        }
+        session.request.waits += 1;
+        let key = spec.keys.of(request).next().unwrap_or_default();
+        return Ok(Delay::Election(node.engine.store().partition_of(key)));
+    }
+    if session.request.waits >= WAITS_MAX {
+        return Err(refuse(session, error));
+    }
+    if !is_moving(node, routes, spec, request) {
+        return Err(error);
+    }
+    session.request.waits += 1;
+    Ok(Delay::Moving)
+}
+
+/// Sends a request on its way, unless it could overtake an outstanding one of its connection.
+#[inline(always)]
+fn keep_order(
+    node: &Node,
+    session: &mut Session,
+    spec: &CommandSpec,
+    request: Request<'_>,
+    (replication, routes, guard): (&Replication, &Routes, &Arc<EpochGuard>),
+    way: Way,
+) -> Routed {
     // `executor` is the index of the node that executes the request, and 0 for this one.
     let (partition, writes, executor) = match &way {
         Way::Here(partition, levels) => (*partition, !levels.write.is_empty(), 0),
         Way::Forward(partition, peer) => (*partition, spec.flags.is_write(), peer.index),
-        Way::Parts => return Ok(Routed::Elsewhere(way, Order::default())),
+        Way::Parts => return Routed::Elsewhere(way, Order::default()),
     };
     if writes && executor != 0 && messages::follows_messages(node, routes, session, spec) {
-        return Ok(Routed::Later(Delay::EarlierReplies));
+        return Routed::Later(Delay::EarlierReplies);
     }
     let step = Step {
         writes,
@@ -239,10 +314,10 @@ fn route_in_cluster(
     if may_conflict
         && (session.outstanding).must_wait(&subject_of(spec, request, partition), step, order)
     {
-        return Ok(Routed::Later(Delay::EarlierReplies));
+        return Routed::Later(Delay::EarlierReplies);
     }
     if scripts::must_wait(&session.outstanding, (spec, request), partition) {
-        return Ok(Routed::Later(Delay::EarlierReplies));
+        return Routed::Later(Delay::EarlierReplies);
     }
     if scripts::may_come_back(spec)
         && executor != 0
@@ -252,10 +327,10 @@ fn route_in_cluster(
         scripts::note(&mut session.outstanding, (spec, request), partition);
     }
     session.outstanding.hold(guard);
-    Ok(match way {
-        Way::Here(partition, levels) => Routed::Here(Some((partition, levels))),
+    match way {
+        Way::Here(partition, levels) => Routed::Here(Some(LocalRoute { partition, levels })),
         way => Routed::Elsewhere(way, order),
-    })
+    }
 }
 
 /// Returns the error of a request that waits no longer. If it lacks replicas, the client's next ones don't wait either.

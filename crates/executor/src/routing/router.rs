@@ -55,25 +55,27 @@ pub struct Levels {
     pub follower: Option<Freshness>,
 }
 
-/// The partition and the quorums of a request that this node executes; `None` if it needs no other node.
-pub(crate) type Here<'h> = Option<&'h (PartitionId, Levels)>;
+/// The route of a request that this node executes in a cluster.
+pub struct LocalRoute {
+    pub partition: PartitionId,
+    pub levels: Levels,
+}
+
+/// The route of a request that this node executes; `None` if it needs no other node.
+pub(crate) type Here<'h> = Option<&'h LocalRoute>;
 
 /// Returns whether a request may be executed in a transaction that has begun: the partition may have got another leader since
 /// the request was routed, or the database another consistency mode. Only the leader of a term adds changes to it (R1).
 #[inline(always)]
 pub(crate) fn may_execute(transaction: &Transaction<'_>, here: Here<'_>, writes: bool) -> bool {
-    let is_eventual = match here {
+    let is_eventual = match here.map(|it| &it.levels) {
         None => false,
         // A later group may not have committed its start yet, and can still fall apart.
-        Some((
-            _,
-            Levels {
-                term: term @ Some(_),
-                ..
-            },
-        )) if transaction.has_sections() => return transaction.group() == *term,
-        Some((_, levels)) if levels.term.is_some() => false,
-        Some((_, levels)) if levels.read.is_some() || !levels.write.is_empty() => true,
+        Some(levels) if levels.term.is_some() && transaction.has_sections() => {
+            return transaction.group() == levels.term;
+        }
+        Some(levels) if levels.term.is_some() => false,
+        Some(levels) if levels.read.is_some() || !levels.write.is_empty() => true,
         // It has no keys, or whatever this node has is good enough.
         Some(_) => return true,
     };
@@ -83,8 +85,8 @@ pub(crate) fn may_execute(transaction: &Transaction<'_>, here: Here<'_>, writes:
 }
 
 /// Returns whether a request that is executed here may lock any partition: on a single node, or at the leader of a group.
-pub fn may_lock_any(batch: &Batch, here: Option<&(PartitionId, Levels)>) -> bool {
-    let is_led = here.is_some_and(|(_, levels)| levels.term.is_some_and(Term::is_grouped));
+pub fn may_lock_any(batch: &Batch, here: Here<'_>) -> bool {
+    let is_led = here.is_some_and(|it| it.levels.term.is_some_and(Term::is_grouped));
     (batch.routes.as_ref()).is_none_or(|(routes, _)| is_led && routes.wants_group())
 }
 

@@ -12,11 +12,11 @@ use coterie_store::effect::Effect;
 use super::{combine, doubt, everywhere, scanned};
 use crate::admission::seal::SEALED;
 use crate::clients::outstanding::Outstanding;
-use crate::conditions::await_commit;
+use crate::conditions::{Basis, await_commit};
 use crate::error::MOVING;
 use crate::node::Node;
 use crate::reply::{OK, Status, WRITE_UNKNOWN, cleared_only, error};
-use crate::routing::router::{Router, may_execute};
+use crate::routing::router::{LocalRoute, Router, may_execute};
 use crate::session::{Origin, Session};
 use crate::{CommandError, CommandResult, Deferred, commit};
 
@@ -206,7 +206,7 @@ async fn clear(
     moment.database = first;
     let scope = Scope::Partition(partition);
     let mut transaction = node.engine.begin(scope, moment, &mut payload);
-    let here = (partition, levels);
+    let here = LocalRoute { partition, levels };
     let takes_writes = |database| transaction.takes_writes(database);
     if !may_execute(&transaction, Some(&here), true) || !databases.iter().all(takes_writes) {
         return Err(MOVING);
@@ -224,20 +224,17 @@ async fn clear(
     let synced = databases
         .iter()
         .any(|database| node.is_synced(&node.config.load(), database));
-    let (partition, levels) = here;
-    if levels.term.is_some() {
-        let here = (partition, &levels);
-        let record = (Some(offset), None);
+    if here.levels.term.is_some() {
         await_commit(
             (replication, &replication.routes()),
             outstanding,
-            here,
+            &here,
             synced,
-            record,
+            Basis::written(offset),
         );
         return Ok(());
     }
-    for quorum in levels.write {
+    for quorum in here.levels.write {
         outstanding.barrier.add(quorum.synced(synced), offset);
     }
     Ok(())

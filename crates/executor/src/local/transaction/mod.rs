@@ -11,7 +11,7 @@ use coterie_config::Config;
 use coterie_disk::wal::MAX_PAYLOAD;
 use coterie_engine::links::Linking;
 use coterie_engine::{Scope, Transaction};
-use coterie_protocol::{DatabaseId, PartitionId, Request};
+use coterie_protocol::{DatabaseId, Request};
 use coterie_store::Store;
 
 use super::idempotency::Once;
@@ -22,11 +22,11 @@ use crate::call::offload_policy::OffloadPolicy;
 use crate::call::size::record_bytes;
 use crate::cold::ahead::pin_commands;
 use crate::cold::load_values;
-use crate::conditions::await_record;
+use crate::conditions::{Basis, await_record};
 use crate::node::Node;
 use crate::offload::narrowing;
 use crate::reply::limit::{self, Budget};
-use crate::routing::router::{Levels, may_execute, may_lock_any, not_led};
+use crate::routing::router::{LocalRoute, may_execute, may_lock_any, not_led};
 use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Flags, Handler};
 use crate::statistics::Pending;
@@ -56,7 +56,7 @@ pub struct Opening<'c> {
     /// State shared with the commands before and after it.
     pub batch: &'c mut Batch,
     /// In a cluster, its partition and the quorums that it must reach.
-    pub here: Option<&'c (PartitionId, Levels)>,
+    pub here: Option<&'c LocalRoute>,
     /// Size of the replies to earlier commands that are not sent yet, in bytes.
     pub unsent_bytes: usize,
 }
@@ -121,7 +121,7 @@ pub struct ClientTransaction<'u> {
     node: &'u Arc<Node>,
     session: &'u mut Session,
     batch: &'u mut Batch,
-    here: Option<&'u (PartitionId, Levels)>,
+    here: Option<&'u LocalRoute>,
     transaction: Transaction<'u>,
     unsent_bytes: usize,
     /// Database of its first command. `is_wide` tells whether the transaction concerns others, too.
@@ -219,7 +219,7 @@ impl<'u> ClientTransaction<'u> {
         if session.reads_under_locks() {
             transaction.read_under_locks();
         }
-        let may_extend = transaction.group() == here.and_then(|(_, levels)| levels.term);
+        let may_extend = transaction.group() == here.and_then(|it| it.levels.term);
         transaction.set_linking(if may_extend {
             Linking::Extending
         } else {
@@ -230,7 +230,7 @@ impl<'u> ClientTransaction<'u> {
         Ok(ClientTransaction {
             requested_bytes: reach.bytes,
             is_repeatable: true,
-            once: here.and_then(|(_, levels)| Once::of(session, levels, keys)),
+            once: here.and_then(|it| Once::of(session, &it.levels, keys)),
             began: batch.ticks,
             commands: 0,
             moves_at: is_in_place(session, &session.offload_policy)
@@ -340,7 +340,7 @@ impl<'u> ClientTransaction<'u> {
         if self.covers(spec, request) {
             return true;
         }
-        let term = self.here.and_then(|(_, levels)| levels.term);
+        let term = self.here.and_then(|it| it.levels.term);
         if spec.locks.covers_everything(request) || self.transaction.group() != term {
             return false;
         }
@@ -440,7 +440,7 @@ impl<'u> ClientTransaction<'u> {
             transaction,
             ..
         } = self;
-        let levels = here.map(|(_, levels)| levels);
+        let levels = here.map(|it| &it.levels);
         let synced = if self.is_wide || !transaction.changes_only(self.database) {
             node.has_synced(&batch.config)
         } else {
@@ -450,7 +450,7 @@ impl<'u> ClientTransaction<'u> {
         let outstanding = &mut session.outstanding;
         if !transaction.has_changes() {
             let seen = transaction.last_change();
-            await_record(node, outstanding, here, synced, (None, seen), batch);
+            await_record(node, outstanding, here, synced, Basis::read(seen), batch);
         }
         if levels.is_some() {
             outstanding.record_bytes += transaction.changed_bytes();
@@ -460,7 +460,14 @@ impl<'u> ClientTransaction<'u> {
         }
         if let Some(offset) = transaction.commit() {
             session.last_write = Some(offset);
-            await_record(node, outstanding, here, synced, (Some(offset), None), batch);
+            await_record(
+                node,
+                outstanding,
+                here,
+                synced,
+                Basis::written(offset),
+                batch,
+            );
         }
         self.replies.enforce(node, &session.origin.client);
         // The time of the opening command includes that of all others.
