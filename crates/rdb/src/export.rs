@@ -91,7 +91,7 @@ pub struct Style {
     pub format: Format,
     /// The newest format of streams that those read.
     pub stream_format: StreamFormat,
-    /// See [`StreamFormat::needed_by`].
+    /// See `StreamFormat::needed_by`.
     pub keeps_active_times: bool,
     /// Reads the hints for eviction.
     pub access: AccessClock,

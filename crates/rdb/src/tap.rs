@@ -13,13 +13,13 @@ use crate::export::{Style, Tally, put_database};
 use crate::requirement::{HASH, Requirement, STREAM};
 use crate::{Backlen, StreamFormat, encode, encode_groups, is_ambiguous};
 
-/// How a snapshot passes on the streams that have no encoding for all servers, see [`Backlen`].
+/// How a snapshot passes on the streams that have no encoding for all servers, see `Backlen`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum AmbiguousStreams {
-    /// In the file, with [`Backlen::Padded`].
+    /// In the file, with `Backlen::Padded`.
     #[default]
     Padded,
-    /// In the file, with [`Backlen::Minimal`].
+    /// In the file, with `Backlen::Minimal`.
     Minimal,
     /// As commands, which come before any change of the key. So do arrays, since the reader may be older than Redis 8.8.
     Commands,

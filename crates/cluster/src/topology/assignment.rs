@@ -2,7 +2,7 @@
 //!
 //! Each node's *share* of all replicas is proportional to its weight, as far as a partition's replicas can be in
 //! different nodes and zones. An assignment is *balanced* if each node and each zone has its share, rounded down or up. Such a
-//! one is kept, and [`copysets`] replaces any other. A minimum-cost flow then chooses each partition's preferred coordinator,
+//! one is kept, and `copysets` replaces any other. A minimum-cost flow then chooses each partition's preferred coordinator,
 //! and further ones the replica that takes over from it. The idea of computing a layout as a flow is Garage's
 //! (<https://garagehq.deuxfleurs.fr/_/pdf/>).
 
