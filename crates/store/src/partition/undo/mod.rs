@@ -1,6 +1,5 @@
 //! Saves state before a change, to undo it.
 
-use coterie_base::test_hooks::Limit;
 use coterie_protocol::{DatabaseId, Version};
 
 use super::{Partition, discard};
@@ -8,9 +7,6 @@ use crate::effect::{Effect, Kind};
 use crate::value::collection::SavedElements;
 use crate::value::collection::undo::ElementsBefore;
 use crate::value::entry::{Entry, SavedText};
-
-/// Number of elements in blocks that take about as long to save one by one as a clone of all takes to change.
-pub(crate) const CLONE_ELEMENTS: Limit = Limit::new(256).in_unit_tests(1);
 
 /// State before a change: that of the whole key, or only of the elements that the change affects.
 pub struct UndoImage(Before);

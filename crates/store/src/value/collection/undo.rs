@@ -1,5 +1,6 @@
 //! The state of the elements that a change affects, from which it can be undone.
 
+use coterie_base::test_hooks::Limit;
 use coterie_protocol::Stamp;
 
 use super::super::entry::Entry;
@@ -7,7 +8,9 @@ use super::super::metadata::Expiry;
 use super::super::register::Register;
 use super::{Bounds, Collection, Extent, Trims};
 use crate::effect::{Effect, Kind};
-use crate::partition::undo::CLONE_ELEMENTS;
+
+/// Number of elements in blocks that take about as long to save one by one as a clone of all takes to change.
+const CLONE_ELEMENTS: Limit = Limit::new(256).in_unit_tests(1);
 
 /// State of some elements or attributes of a collection, and of its key.
 pub(crate) struct ElementsBefore {
