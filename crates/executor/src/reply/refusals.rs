@@ -60,6 +60,8 @@ mod tests {
 
     /// Lines that only other commands get, or that a script can get only from a command that it calls.
     const ELSEWHERE: &[&str] = &[
+        "CLUSTERDOWN {0}",
+        "NOQUORUM {0}",
         "NOQUORUM Partitions that were cleared",
         "NOQUORUM Some nodes may no longer",
         "NOQUORUM The keys were deleted",
@@ -80,7 +82,7 @@ mod tests {
 
     #[test]
     fn the_list_has_every_refusal_of_the_executor() {
-        let source = source(Path::new("src/executor"));
+        let source = source(Path::new("src"));
         let code = |line: &str| line.split_once(' ').map(|it| it.0.to_owned());
         let has_code = |line: &&str| REFUSALS.iter().any(|it| code(it) == code(line));
         let lines = Vec::from_iter(source.split('"').filter(has_code));
