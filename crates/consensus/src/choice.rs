@@ -100,7 +100,7 @@ pub struct Vote {
     pub standing: Standing,
 }
 
-/// What a replica had voted for before its latest votes, which were all for one candidate. That one knows which of its own terms
+/// The vote of a replica before its latest votes, which were all for one candidate. That one knows which of its own terms
 /// have begun, so its failed elections need not keep it from [vouching](vouch). This is not stored, and is dropped when
 /// the candidate turns out to have lost a vote of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]

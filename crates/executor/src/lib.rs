@@ -84,7 +84,7 @@ pub mod working_memory;
 
 pub use pipeline::entry::{Pipeline, begin, execute, execute_one};
 
-// What handlers of commands work with.
+// The interface for command handlers.
 pub use call::offload_policy::OffloadPolicy;
 pub use call::wait::{Patience, Wait};
 pub use call::{Call, Control, Deferred};

@@ -181,7 +181,7 @@ pub fn effects_of(kind: u8, payload: &[u8]) -> Option<(Incarnation, &[u8])> {
     }
 }
 
-/// What can be wrong with a record or block whose checksum is correct.
+/// A defect of a record or block whose checksum is correct.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
     /// An effect is malformed.

@@ -26,7 +26,7 @@ pub struct Modes {
     pub merged: Databases,
     /// Those of them that take no more writes.
     pub closed: Databases,
-    /// What the leader has of databases that become linearizable.
+    /// The leader's digests of the databases that become linearizable.
     pub digests: Vec<(DatabaseId, u64)>,
 }
 

@@ -31,12 +31,12 @@ pub use guarded::{Channels, Secrets};
 pub use keys::{Begin, Find, KeyFlags, KeySpec, Keys, Positions};
 pub use spread::{Parts, Plain, Portable};
 
-/// What the reply to a message of two-phase commit that logs waits for.
+/// The condition for replying to a two-phase commit message that is logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Awaited {
     /// A majority has synced its record (X10).
     Sync,
-    /// What any write waits for.
+    /// The commit, as for any write.
     Commit,
     /// Its changes are durable already, as prepares.
     Nothing,
