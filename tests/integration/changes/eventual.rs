@@ -54,3 +54,28 @@ fn a_watch_converges_without_a_reset() {
     cluster.wait_until_merging(false);
     follows(&cluster, "APPEND b 2", "b");
 }
+
+#[test]
+fn a_watch_resumes_at_a_node_that_was_fully_resynchronized() {
+    let setup = Setup::new(3, Link::Loopback).sharded();
+    let mut cluster = Cluster::start(setup.flag("partitions", "4"));
+    run_all(&mut cluster.client(0), "CONFIG SET change-log-size 64mb");
+    cluster.set_policy("0", "consistency available");
+    cluster.wait_until_merging(true);
+    let mut watcher = Watcher::new("");
+    watcher.catch_up(&mut cluster.client(0));
+    run_all(&mut cluster.client(0), "SET a 1");
+    cluster.wait_until_replicas_agree(3);
+
+    // Nobody trusts the log of a node that starts from a copy.
+    cluster.terminate(2);
+    cluster.snapshot_disk(2)();
+    cluster.restart(2);
+    cluster.wait_until_all_lead();
+    let sent = [0, 1].map(|node| cluster.statistic(node, "resync_full"));
+    assert_ne!(sent, [Some(0); 2]);
+
+    let events = watcher.catch_up(&mut cluster.client(0));
+    assert!(events.iter().all(|it| it.kind() != EventType::Reset));
+    assert_eq!(summary(&events), "set a");
+}

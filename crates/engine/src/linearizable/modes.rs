@@ -122,6 +122,7 @@ impl Engine {
         self.expire_before_switch(&mut guard, expired_by);
         let modes = Modes {
             is_good: true,
+            keeps_keys: false,
             at,
             time_ms,
             merged,
@@ -175,13 +176,20 @@ impl Engine {
 
     /// Adopts the leader's consistency modes, without the databases' keys: those come with the snapshot transfer, or from
     /// other replicas.
-    pub fn copy_modes(&self, partition: PartitionId, body: &[u8]) -> Result<LogOffset, Problem> {
+    pub fn copy_modes(
+        &self,
+        partition: PartitionId,
+        body: &[u8],
+        is_moving_here: bool,
+    ) -> Result<LogOffset, Problem> {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
+        let guard = self.store.lock(partition);
         let modes = Modes {
             is_good: false,
+            keeps_keys: !is_moving_here && *guard.merged() == modes.merged,
             ..modes
         };
-        Ok(self.take_modes(self.store.lock(partition), modes))
+        Ok(self.take_modes(guard, modes))
     }
 
     fn take_modes(&self, mut guard: PartitionGuard<'_>, modes: Modes) -> LogOffset {
@@ -218,12 +226,13 @@ mod tests {
     proptest! {
         #[test]
         fn modes_round_trip(
-            (is_good, at, time_ms) in any::<(bool, u64, Option<u64>)>(),
+            (is_good, keeps_keys, at, time_ms) in any::<(bool, bool, u64, Option<u64>)>(),
             databases in prop::collection::vec(any::<u16>(), 0..4),
             digests in prop::collection::vec(any::<(u16, u64)>(), 0..4),
         ) {
             let modes = Modes {
                 is_good,
+                keeps_keys,
                 at: Version::from_bits(at),
                 time_ms,
                 merged: databases.iter().map(|number| DatabaseId(*number)).collect(),

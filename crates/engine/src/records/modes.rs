@@ -11,6 +11,8 @@ const IS_GOOD: u8 = 1;
 
 const HAS_TIME: u8 = 2;
 
+const KEEPS_KEYS: u8 = 4;
+
 /// Payload of a `MODES` record: flags `u8`, the leader's version `u64`, the time `u64` if that has its flag, the eventually
 /// consistent databases and those of them that are closed as sets, then for each database that becomes linearizable: its number
 /// `u16`, and a digest of what the leader has of it `u64`. Numbers are little-endian.
@@ -18,6 +20,8 @@ const HAS_TIME: u8 = 2;
 pub struct Modes {
     /// Whether the keys of databases that change over are those of the leader.
     pub is_good: bool,
+    /// Whether a full resynchronization leaves this replica the eventually consistent keys that it had.
+    pub keeps_keys: bool,
     /// When they change over. Their keys are older than that.
     pub at: Version,
     /// The time by which their keys expire, in Unix milliseconds; `None` if it is that of the version.
@@ -33,7 +37,12 @@ pub struct Modes {
 impl Modes {
     /// Appends it.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(if self.is_good { IS_GOOD } else { 0 } | self.time_ms.map_or(0, |_| HAS_TIME));
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        out.push(
+            flag(self.is_good, IS_GOOD)
+                | flag(self.time_ms.is_some(), HAS_TIME)
+                | flag(self.keeps_keys, KEEPS_KEYS),
+        );
         out.extend_from_slice(&self.at.to_bits().to_le_bytes());
         out.extend(self.time_ms.into_iter().flat_map(u64::to_le_bytes));
         self.merged.encode(out);
@@ -63,6 +72,7 @@ impl Modes {
         });
         Some(Modes {
             is_good: flags & IS_GOOD != 0,
+            keeps_keys: flags & KEEPS_KEYS != 0,
             time_ms,
             at: Version::from_bits(u64::from_le_bytes(*at)),
             merged,
@@ -71,10 +81,10 @@ impl Modes {
         })
     }
 
-    /// Returns whether a record begins the full resynchronization of a partition that has eventually consistent databases.
+    /// Returns whether a replica begins with a record to copy the eventually consistent databases of a partition from others.
     pub fn are_copied_by(record: &Record<'_>) -> bool {
-        record.kind == MODES
-            && Modes::decode(record.payload).is_some_and(|it| !it.is_good && !it.merged.is_empty())
+        let are_copied = |it: Modes| !it.is_good && !it.keeps_keys && !it.merged.is_empty();
+        record.kind == MODES && Modes::decode(record.payload).is_some_and(are_copied)
     }
 
     pub(crate) fn time(&self) -> u64 {

@@ -2,6 +2,7 @@
 //!
 //! No event reports a delivered write that is lost with its only replica, or the sibling that wins when a database becomes
 //! linearizable. A replica that resumes from the GC watermark can miss that retention was off, and then omits that time's expiries.
+//! One that was started from an older copy of its disk can omit deletions whose tombstones were collected meanwhile.
 
 use std::collections::BTreeMap;
 

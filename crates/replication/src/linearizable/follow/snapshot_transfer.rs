@@ -11,6 +11,7 @@ use coterie_protocol::{DatabaseId, Epoch, PartitionId, Version};
 use coterie_store::effect::Effects;
 
 use super::{Follower, status_of};
+use crate::peers::OWN;
 use crate::wire::Malformed;
 use crate::wire::linearizable::ReplicaStatus;
 
@@ -78,7 +79,9 @@ impl Follower {
     ) -> Result<Option<LogOffset>, Malformed> {
         let replication = &self.source.replication;
         let is_receiving = self.snapshots.contains_key(&partition);
-        let logged = is_receiving.then(|| replication.engine.copy_modes(partition, body));
+        let is_moving_here = replication.routes().route(partition).full_holders() & OWN == 0;
+        let copy = || (replication.engine).copy_modes(partition, body, is_moving_here);
+        let logged = is_receiving.then(copy);
         replication.modes_changed();
         logged.transpose().map_err(|_| Malformed)
     }
