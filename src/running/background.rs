@@ -262,10 +262,10 @@ pub async fn tend_clients(node: Arc<Node>) {
 }
 
 /// Tells clients that cache keys of a `FLUSHALL` or `FLUSHDB` in a cluster, which empties the partitions one by one.
-pub async fn tell_emptied(node: Arc<Node>) {
+pub async fn send_delayed_invalidation(node: Arc<Node>) {
     loop {
         node.tracking.emptied().await;
-        node.tell_emptied();
+        node.send_delayed_invalidation();
     }
 }
 

@@ -231,7 +231,10 @@ impl Prepared {
         );
         running.keep("evict", background::evict);
         running.keep("tend-clients", background::tend_clients);
-        running.keep("tell-emptied", background::tell_emptied);
+        running.keep(
+            "delayed-invalidation",
+            background::send_delayed_invalidation,
+        );
         if running.node.replication().is_none() {
             // Otherwise the thread of the links does so, which learns of commits first.
             running.keep("messages", coterie_executor::messaging::messages::deliver);

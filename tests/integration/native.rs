@@ -439,7 +439,7 @@ async fn a_write_whose_reply_is_lost_is_executed_once() {
     let flushed = with_lost_reply(&proxy, &database, &["FLUSHALL"]).await;
     assert!(matches!(flushed, Err(Error::Unknown(_))), "{flushed:?}");
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let merged = with_lost_reply(&proxy, &client.database(1), &["SET", "k", "v"]).await;
     assert!(matches!(merged, Err(Error::Unknown(_))), "{merged:?}");
 }
@@ -481,7 +481,7 @@ fn nodes_execute_no_request_id_twice() {
 
     let unused = new_id();
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     expect(unused, false, "INCR", "-NOID");
     expect(unused, true, "INCR", "-NOQUORUM");
     assert_eq!(cluster.client(0).run("GET k").text(), "2");

@@ -218,7 +218,7 @@ fn of_two_sites_each_takes_writes_alone() {
         .node_flag(0, "zone", "east")
         .node_flag(1, "zone", "west");
     let mut cluster = Cluster::start(setup);
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     (0..2).for_each(|node| cluster.wait_until_healthy(node));
     let status = cluster.operate(0, &["cluster", "status"]);
     assert!(

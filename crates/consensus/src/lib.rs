@@ -25,7 +25,7 @@
 //! | R4 | A term begins with a start record. Until a majority has it, no client is answered. | [`ReplicaState::follow`] |
 //! | R5 | A replica counts toward a commit only while it is in sync. | [`ReplicaState::is_in_sync`] |
 //! | R6 | A leader that learns of a higher term steps down. | [`ReplicaState::vote_for`], [`ReplicaState::follow`] |
-//! | R7 | A replica that differs from the leader is resynchronized, and does not count meanwhile. | [`ReplicaState::fill`] |
+//! | R7 | A replica that differs from the leader is resynchronized, and does not count meanwhile. | [`ReplicaState::begin_snapshot_transfer`] |
 //! | R8 | A leader answers reads alone only while a majority grants it a lease. | [`leased_until`] |
 //! | R9 | A node votes for no other candidate while a lease that it has granted lasts. | [`Lender::may_vote`] |
 //! | R11 | After possible log loss, a vote counts only with the last leader's, or with all others. | [`vouch`], [`choose`] |

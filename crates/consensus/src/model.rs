@@ -346,10 +346,10 @@ impl Partition {
         let node = &mut world.nodes[number];
         if node.replica.state() == State::SnapshotTransfer(term) {
             let position = history.last()?.at;
-            assert!(node.replica.filled(position));
+            assert!(node.replica.end_snapshot_transfer(position));
             node.history = history;
         } else {
-            node.replica.fill(term).ok()?;
+            node.replica.begin_snapshot_transfer(term).ok()?;
             node.history.clear();
         }
         Some(())

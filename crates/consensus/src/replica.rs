@@ -276,7 +276,7 @@ impl ReplicaState {
     ///
     /// # Errors
     /// It has voted in a later term, or is in sync in this one, so that the leader counts it toward commits already.
-    pub fn fill(&mut self, term: Term) -> Result<(), Outdated> {
+    pub fn begin_snapshot_transfer(&mut self, term: Term) -> Result<(), Outdated> {
         if term < self.voted_term || term == self.voted_term && self.is_in_sync() {
             return Err(Outdated {
                 voted_term: self.voted_term,
@@ -290,7 +290,7 @@ impl ReplicaState {
 
     /// Ends the snapshot transfer, which leaves the replica in sync at this position. Returns `false`, and changes nothing, if
     /// it has voted in another term or begun another leader's transfer since.
-    pub fn filled(&mut self, position: Position) -> bool {
+    pub fn end_snapshot_transfer(&mut self, position: Position) -> bool {
         let is_it = self.state == State::SnapshotTransfer(position.term)
             && self.voted_term == position.term;
         if is_it {

@@ -109,7 +109,10 @@ impl Delay {
                     // All waits together must outlast a failover. Each ends as soon as this node learns of a leader.
                     let pause = LEADER_PAUSE
                         + it.transport.request_tolerance() / u32::from(LEADER_WAITS_MAX);
-                    it.linearizable.leaders.news_of(partition, pause).await;
+                    it.linearizable
+                        .leaders
+                        .wait_for_change(partition, pause)
+                        .await;
                 }
             }
             Delay::ReadIndex(leader, ticket) => {

@@ -87,9 +87,9 @@ impl Inquiry {
         if let Some(ticket) = ticket
             && let Some(replica) = WholeReplica::catch_up(node, ticket).await
         {
-            let horizon_ms = Some(replica.horizon_ms());
+            let expired_until_ms = Some(replica.expired_until_ms());
             match Arc::new(Task {
-                horizon_ms,
+                expired_until_ms,
                 ..self.task(None)
             })
             .run(node)
@@ -116,7 +116,7 @@ impl Inquiry {
             question: self.question.clone(),
             partitions,
             deadline: self.deadline,
-            horizon_ms: None,
+            expired_until_ms: None,
         }
     }
 

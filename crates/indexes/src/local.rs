@@ -87,7 +87,7 @@ pub struct Task {
     pub partitions: Option<Arc<[PartitionId]>>,
     pub deadline: Option<Instant>,
     /// For a follower's linearizable read, the time by which its leader may have found keys expired.
-    pub horizon_ms: Option<u64>,
+    pub expired_until_ms: Option<u64>,
 }
 
 /// The outcome of a look at the index.
@@ -240,7 +240,8 @@ impl Task {
             match self.perform(node, threads, examine).await {
                 // A follower leaves the query to its leader instead.
                 Err(Interrupt::Building)
-                    if self.horizon_ms.is_none() && !Pace::until(self.deadline).is_over() => {}
+                    if self.expired_until_ms.is_none() && !Pace::until(self.deadline).is_over() => {
+                }
                 examined => return examined,
             }
             if !is_count {
@@ -263,10 +264,10 @@ impl Task {
         self.check_copied(node, data, pace)?;
         let mut pins = !pace.is_brief();
         let examined = loop {
-            let (contents, now_ms) = match self.horizon_ms {
-                Some(horizon_ms) => (
-                    self.unexpired_snapshot(node, data, horizon_ms, pace)?,
-                    horizon_ms,
+            let (contents, now_ms) = match self.expired_until_ms {
+                Some(expired_until_ms) => (
+                    self.unexpired_snapshot(node, data, expired_until_ms, pace)?,
+                    expired_until_ms,
                 ),
                 None => self.snapshot(node, data, pace)?,
             };
@@ -341,7 +342,7 @@ impl Task {
 
     /// Ties can have another order on each node, and all pages of a result must have the same.
     pub(crate) fn check_ties(&self, matches: &Matches) -> Result<(), Interrupt> {
-        match self.horizon_ms.is_some() && matches.may_cut_ties {
+        match self.expired_until_ms.is_some() && matches.may_cut_ties {
             true => Err(CommandError::NotLed.into()),
             false => Ok(()),
         }
@@ -440,14 +441,14 @@ impl Task {
         &self,
         node: &Node,
         data: &mut Data<'_, '_>,
-        horizon_ms: u64,
+        expired_until_ms: u64,
         pace: &Pace,
     ) -> Result<ReadGuard<'_, Contents>, Interrupt> {
         let contents = self.catch_up(node, data, pace)?;
         let expiries = &contents.field_expiries;
-        let is_certain = expiries.overdue(horizon_ms).next().is_none()
+        let is_certain = expiries.overdue(expired_until_ms).next().is_none()
             && expiries.premature(0).next().is_none()
-            && !contents.index.has_expired(horizon_ms)
+            && !contents.index.has_expired(expired_until_ms)
             && contents.unreadable.is_empty();
         is_certain
             .then_some(contents)

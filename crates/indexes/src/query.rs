@@ -235,7 +235,7 @@ pub(crate) fn ask_under_locks(
         index,
         question,
         partitions: None,
-        horizon_ms: None,
+        expired_until_ms: None,
         deadline,
     };
     let now_ms = transaction.now_ms();

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 pub(crate) fn make(call: &mut Call<'_, '_>, writes: &Writes) -> CommandResult {
     let mut effects = effects_of(call, writes.iter())?;
     apply(call, &mut effects, writes.is_verbatim)?;
-    if call.transaction.tells_events() {
+    if call.transaction.wants_notices() {
         for (key, write) in writes.iter() {
             if let Write::Notify(class, name) = write {
                 call.notify(class, name, key);

@@ -213,7 +213,7 @@ impl Replication {
             for partition in store.ids() {
                 let mut partition = store.lock(partition);
                 // In linearizable databases, the leader decides about time (R14).
-                if !partition.merged().is_empty() {
+                if !partition.eventual_databases().is_empty() {
                     partition.show(ConsistencyMode::Eventual);
                     partition.clock().observe(Version::new(life_ms, 0));
                 }
@@ -468,7 +468,7 @@ impl Replication {
             body,
         };
         match (service, call) {
-            (Service::Order, Some(call)) => match &message.body[..] {
+            (Service::Consensus, Some(call)) => match &message.body[..] {
                 [linearizable::repair::FETCH, body @ ..] => self.answer_fetch(from, call, body),
                 [linearizable::hot_keys::HOT_KEYS, body @ ..] => self.take_sample(from, call, body),
                 [linearizable::used_keys::USED_KEYS, ..] => {
@@ -477,9 +477,11 @@ impl Replication {
                 [linearizable::precopy::SLICE, ..] => {
                     self.take_slice(from, call, message.body.slice(1..))
                 }
-                body => self.received_order(from, call, body),
+                body => self.received_consensus_call(from, call, body),
             },
-            (Service::Order, None) => self.lease_message(from.node(), Some(from), &message.body),
+            (Service::Consensus, None) => {
+                self.lease_message(from.node(), Some(from), &message.body)
+            }
             (Service::Changes, _) => self
                 .linearizable
                 .followers
@@ -495,7 +497,7 @@ impl Replication {
         };
         match service {
             Service::Changes => self.followed(&peer, body),
-            Service::Order => match body {
+            Service::Consensus => match body {
                 [linearizable::read_index::REQUEST, rest @ ..] => {
                     self.read_index_requested(&peer, rest)
                 }

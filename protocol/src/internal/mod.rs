@@ -100,7 +100,7 @@ pub enum Service {
     /// Changes to function libraries.
     Functions = 14,
     /// Leaders of partitions: votes and leases.
-    Order = 15,
+    Consensus = 15,
     /// The log of a leader, and its acknowledgements.
     Changes = 16,
     /// Calls that are answered once the node has a revision of the agreed users, libraries and settings in force.
@@ -124,7 +124,7 @@ impl Service {
         Service::DurableRecords,
         Service::PubSub,
         Service::Functions,
-        Service::Order,
+        Service::Consensus,
         Service::Changes,
         Service::Common,
     ];

@@ -44,7 +44,7 @@ pub(super) async fn follow(upkeep: Upkeep) {
     let (mut logged, mut fetched) = (upkeep.topology.watch(), leases.fetched.subscribe());
     loop {
         put_in_force(&cluster.node(), cluster.latest_common()).await;
-        leases.news.notify_one();
+        leases.changed.notify_one();
         // Policies change without a new revision.
         cluster.node().note_metadata();
         let changed = tokio::select! {

@@ -164,7 +164,7 @@ impl Handler for Dispatch {
 
     fn link_changed(&self, peer: NodeId, up: bool) {
         if let Some(cluster) = self.cluster.get() {
-            cluster.metadata_leases.news.notify_one();
+            cluster.metadata_leases.changed.notify_one();
             cluster.membership.link_changed(peer, up);
             cluster.replication.link_changed(peer, up);
             self.node.remote.steer(&cluster.replication);

@@ -44,7 +44,7 @@ pub(super) struct MetadataLeases {
     /// The latest entries that came from a peer, and not through Raft.
     pub(super) fetched: watch::Sender<Arc<Common>>,
     /// Told when a link has changed, or a revision has come into force.
-    pub(super) news: Notify,
+    pub(super) changed: Notify,
 }
 
 impl Default for MetadataLeases {
@@ -53,7 +53,7 @@ impl Default for MetadataLeases {
             began_ns: now_ns(),
             granted_ns: Mutex::default(),
             fetched: watch::Sender::default(),
-            news: Notify::new(),
+            changed: Notify::new(),
         }
     }
 }
@@ -151,7 +151,7 @@ pub(super) async fn renew(upkeep: Upkeep) {
         renewer.fetch_missed(round_ns);
         tokio::select! {
             _ = ticks.tick() => round_ns = now_ns(),
-            () = upkeep.cluster.metadata_leases.news.notified() => {}
+            () = upkeep.cluster.metadata_leases.changed.notified() => {}
             Some(Ok((id, grant))) = renewer.calls.join_next() => {
                 let exchange = renewer.members.entry(id).or_default();
                 (exchange.is_asked, exchange.grant) = (false, grant);

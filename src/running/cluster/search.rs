@@ -51,7 +51,7 @@ pub(super) async fn search(upkeep: Upkeep) {
         let up: Vec<_> = links.iter().filter(|link| link.is_up()).collect();
         if let Some(link) = up.get(turn % up.len().max(1)) {
             let answer = MEMBERS.ask(transport, link.peer(), &(), ANSWER).await;
-            take_in(transport, link.address(), answer);
+            handle_answer(transport, link.address(), answer);
         }
         let config = upkeep.cluster.node().config.load_full();
         if let Some(name) = config.join.get(turn % config.join.len().max(1)) {
@@ -67,7 +67,11 @@ pub(super) fn register(endpoints: &Endpoints, dispatch: &Arc<Dispatch>) {
     });
 }
 
-fn take_in(transport: &Transport, from: SocketAddr, answer: Result<Connected, EndpointError>) {
+fn handle_answer(
+    transport: &Transport,
+    from: SocketAddr,
+    answer: Result<Connected, EndpointError>,
+) {
     match answer {
         Ok(connected) => {
             for (node, address) in connected {
@@ -84,7 +88,7 @@ async fn ask(transport: &Arc<Transport>, name: &str, node: &Node) {
     places.retain(|address| *address != transport.advertised());
     let ask = async |address| {
         let answer = MEMBERS.dial(transport, address, &(), ANSWER).await;
-        take_in(transport, address, answer);
+        handle_answer(transport, address, answer);
     };
     join_all(places.into_iter().map(ask)).await;
 }

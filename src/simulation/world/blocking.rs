@@ -12,7 +12,7 @@ type Reply = Arc<OnceLock<Result<Vec<String>, String>>>;
 impl World {
     /// The first copy is held up until the client has timed out and the list has an element. It must not take that.
     pub fn run_late_pop(mut self) -> Verdict {
-        let (leader, origin) = self.lasting_roles()?;
+        let (leader, origin) = self.stable_roles()?;
         let healed_at = self.now + 400;
         self.network.path(origin, leader).cut_until = healed_at;
         self.expect_reply(origin, "BLPOP jobs{a} 0.01", &[])?;
@@ -25,7 +25,7 @@ impl World {
 
     /// The client must not time out before the record that fences the first copy is committed: a failover could lose it.
     pub fn run_pop_with_stalled_disks(mut self) -> Verdict {
-        let (leader, origin) = self.lasting_roles()?;
+        let (leader, origin) = self.stable_roles()?;
         self.set_disks_stalled(true);
         let popped = self.request(origin, "BLPOP jobs{a} 0.03")?;
         self.break_connections(origin, leader, 80)?;
@@ -39,7 +39,7 @@ impl World {
 
     /// The answer to the second copy is lost too, so the third gets the recorded one. The client must still be served.
     pub fn run_pop_that_is_sent_three_times(mut self) -> Verdict {
-        let (leader, origin) = self.lasting_roles()?;
+        let (leader, origin) = self.stable_roles()?;
         self.set_disks_stalled(true);
         let popped = self.request(origin, "BLPOP jobs{a} 0")?;
         self.break_connections(origin, leader, 40)?;
@@ -53,7 +53,7 @@ impl World {
 
     /// The leader falls silent with a pop of each follower under way, so one of them repeats its own as the new leader.
     pub fn run_pops_during_failover(mut self) -> Verdict {
-        let (leader, origin) = self.lasting_roles()?;
+        let (leader, origin) = self.stable_roles()?;
         self.isolate(leader, 1500);
         let first = self.request(origin, "BLPOP jobs{a} 0")?;
         let second = self.request((origin + 1) % 3, "BLPOP jobs{a} 0")?;
@@ -66,7 +66,7 @@ impl World {
 
     /// The client's place in the leader's queue outlives its connection for `pause`. It must not hold up the new place.
     pub fn run_pop_behind_its_old_place(mut self, pause: Ms) -> Verdict {
-        let (leader, origin) = self.lasting_roles()?;
+        let (leader, origin) = self.stable_roles()?;
         let popped = self.request(origin, "BLPOP jobs{a} 0")?;
         self.pass(50)?;
         self.break_connections(origin, leader, pause)?;
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Returns the leader of the list and a follower, once no handover is left to come.
-    fn lasting_roles(&mut self) -> Result<(usize, usize), String> {
+    fn stable_roles(&mut self) -> Result<(usize, usize), String> {
         self.heal()?;
         self.await_first_replicas()?;
         let [leader, follower, _] = self.roles()?;

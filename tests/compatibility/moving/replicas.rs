@@ -440,7 +440,7 @@ fn follow_a_cluster(layout: &str) {
         client,
         &["COTERIE.POLICY SET 1 consistency available", LIBRARY],
     );
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     cluster.wait_until_all_lead();
     let mut churn = Churn::new(cluster.client(1), false);
     churn.write(4);
@@ -514,7 +514,7 @@ fn merging_cluster() -> (Cluster, usize, usize) {
         &mut cluster.client(0),
         &["COTERIE.POLICY SET 1 consistency available"],
     );
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let leader = cluster.only_leader();
     (cluster, leader, (leader + 1) % 3)
 }

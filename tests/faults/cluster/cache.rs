@@ -54,6 +54,6 @@ fn a_full_node_that_leads_nothing_passes_writes_on_if_its_policy_evicts() {
 
     // Now it would execute the write itself, and only the first replica can evict.
     cluster.set_policy("0", "read_quorum one write_quorum one");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     assert!(follower.run("SET key 4").is_error("OOM"));
 }

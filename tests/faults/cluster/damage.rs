@@ -357,14 +357,14 @@ fn a_database_that_replicas_merge_is_made_whole_too() {
     for damage in [flip_a_bit, damage_checkpoint] {
         let mut cluster = start();
         set_policy(&cluster, "consistency available");
-        cluster.wait_until_merging(true);
+        cluster.wait_for_eventual_mode(true);
         write(&cluster, DAMAGED, "new");
         cluster.wait_until_replicas_agree(3);
         cluster.kill(DAMAGED);
         damage(&cluster.dir(DAMAGED));
         repair(&mut cluster);
         cluster.restart(DAMAGED);
-        cluster.wait_until_merging(true);
+        cluster.wait_for_eventual_mode(true);
         cluster.wait_until_replicas_agree(3);
         expect_values(&cluster, "new");
     }

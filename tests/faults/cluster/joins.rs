@@ -98,7 +98,7 @@ fn a_lower_anti_entropy_interval_applies_at_once() {
         .flag("read-quorum", "1")
         .flag("anti-entropy-interval", "3600");
     let cluster = Cluster::start(setup);
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut client = cluster.client(0);
     // The first round comes at once, and may take a tombstone with it.
     cluster.eventually(|| {

@@ -42,7 +42,7 @@ impl Scene {
         // Afterwards the partition has an empty second half, as it has on a node to which it has moved.
         for (consistency, merges) in [("available", true), ("strict", false)] {
             cluster.set_policy("1", &format!("consistency {consistency}"));
-            cluster.wait_until_merging(merges);
+            cluster.wait_for_eventual_mode(merges);
         }
         add_large_set(&cluster, MEMBERS);
         Scene::of(cluster)

@@ -173,7 +173,7 @@ fn both_sides_of_a_cut_merge() {
     majority.run("HSET hash both before");
     let set = majority.run("COTERIE.POLICY SET 0 consistency available");
     assert!(set.integer().is_some(), "{set}");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     cluster.wait_until_replicas_agree(3);
     cluster.network().set_between(&[0, 1], &[2], Path::CUT);
     cluster.wait_until_seen_down(2);
@@ -196,7 +196,7 @@ fn both_sides_of_a_cut_merge() {
     }
     // And back: there is one order again, with what both sides have written.
     majority.run("COTERIE.POLICY SET 0 consistency strict");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     assert_eq!(minority.run("INCR counter"), Reply::Integer(116));
     for client in [&mut majority, &mut minority] {
         assert_eq!(client.run("GET counter").text(), "116");

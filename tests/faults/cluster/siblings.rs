@@ -161,7 +161,7 @@ fn writes_on_both_sides_are_kept_until_a_client_resolves_them() {
     let setup = Setup::new(3, Link::Network).flag("api-port", &API_PORT.to_string());
     let cluster = &Cluster::start(setup.flag("partitions", "4"));
     cluster.set_policy("0", "consistency available conflicts siblings");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let clients = [Protocol::Resp, Protocol::Http, Protocol::Grpc].map(|protocol| {
         [0, 1, 2].map(|node| Client {
             cluster,

@@ -11,7 +11,7 @@ fn both_sides_of_a_cut_are_counted() {
     setup = setup.flag("write-quorum", "one");
     setup = setup.flag("read-quorum", "one");
     let cluster = Cluster::start(setup);
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let add = |node: usize, from: usize, count: usize| {
         let mut client = cluster.client(node);
         for key in 0..KEYS {

@@ -27,7 +27,7 @@ fn start() -> Cluster {
         .flag("partitions", "4");
     let cluster = Cluster::start(setup.detection(Detection::Moderate));
     cluster.set_policy("1", "read_quorum one write_quorum all sloppy_quorum yes");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     cluster
 }
 

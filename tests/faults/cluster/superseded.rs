@@ -10,7 +10,7 @@ fn merging(nodes: usize, link: Link) -> Cluster {
     let cluster = Cluster::start(Setup::new(nodes, link));
     let set = (cluster.client(0)).run("COTERIE.POLICY SET 0 consistency available");
     assert!(set.integer().is_some(), "{set}");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for node in 0..nodes {
         // It takes no writes until it knows that others merge, too.
         let mut client = cluster.client(node);

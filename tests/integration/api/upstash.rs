@@ -187,7 +187,7 @@ fn by_default_no_path_that_keys_can_lead_to_runs_a_command() {
 fn a_script_s_own_error_is_no_refusal_whatever_its_code() {
     let (cluster, apis) = api::cluster(Setup::new(2, Link::Loopback));
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for (node, database) in [(0, 0), (1, 0), (0, 1), (1, 1)] {
         let mut client = cluster.client(node);
         client.expect_ok(&format!("SELECT {database}"));

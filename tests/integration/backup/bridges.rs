@@ -158,7 +158,7 @@ fn a_mistake_is_undone_across_failovers_without_uncommitted_writes() {
     backup.run("backup", port);
     let mut states = vec![next_state(&cluster)];
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     states.push(next_state(&cluster));
     cluster.wait_until_replicas_agree(3);
 

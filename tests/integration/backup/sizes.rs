@@ -65,7 +65,7 @@ fn values_may_be_larger_than_an_argument() {
             .flag("proto-max-bulk-len", "1mb"),
     );
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let (port, again) = (cluster.address(0).port(), Backup::new());
     backup.run("restore", port);
     agreed_digest(&cluster);
@@ -154,7 +154,7 @@ fn a_backup_names_a_value_that_is_too_large_to_restore() {
     let setup = Setup::new(2, Link::Loopback).flag("partitions", "1");
     let cluster = Cluster::start(setup.flag("client-query-buffer-limit", "1mb"));
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let (port, client, backup) = (
         cluster.address(0).port(),
         &mut cluster.client(0),

@@ -159,7 +159,7 @@ fn a_watch_converges_with_siblings(cluster: &Cluster) {
         "COTERIE.CONSISTENCY WRITE all; HSET h a 1; SET gone 1",
     );
     cluster.set_policy("1", "consistency available conflicts siblings");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for (node, lines) in [
         (
             0,

@@ -36,7 +36,7 @@ fn a_watch_converges_without_a_reset() {
     };
     run_all(&mut cluster.client(1), "SET a 1; RPUSH list x");
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let all_types = "INCR a; RPUSH list y; HINCRBY b f 2; ZADD c 1 m; SADD d m; XADD s * f v; PFADD h m; SET e v PX 50";
     follows(&cluster, all_types, "expired e");
     run_all(&mut cluster.client(1), "DEL c; LPOP list");
@@ -51,7 +51,7 @@ fn a_watch_converges_without_a_reset() {
     cluster.wait_until_replicas_agree(3);
     follows(&cluster, "PING", "");
     cluster.set_policy("0", "consistency strict");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     follows(&cluster, "APPEND b 2", "b");
 }
 
@@ -61,7 +61,7 @@ fn a_watch_resumes_at_a_node_that_was_fully_resynchronized() {
     let mut cluster = Cluster::start(setup.flag("partitions", "4"));
     run_all(&mut cluster.client(0), "CONFIG SET change-log-size 64mb");
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut watcher = Watcher::new("");
     watcher.catch_up(&mut cluster.client(0));
     run_all(&mut cluster.client(0), "SET a 1");

@@ -8,7 +8,7 @@ use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_feeds::redis_replication::outbound::leaders::SOURCE;
 use coterie_harness::{Cluster, Dialler, Link, Setup};
 use coterie_protocol::NodeId;
-use coterie_protocol::internal::Service::{self, Common, Execute, Join, Membership, Order};
+use coterie_protocol::internal::Service::{self, Common, Consensus, Execute, Join, Membership};
 use coterie_protocol::internal::execute::{ExecuteHead, execution};
 use coterie_protocol::internal::handshake::{Introduction, Purpose};
 use coterie_protocol::internal::{Kind, OLDEST_SERVER_VERSION, Secret};
@@ -116,10 +116,10 @@ fn released_calls_to_leaders_keep_their_bytes() {
     let cluster = start();
     let mut node = Earlier::connect(&cluster).0;
     let (next, close) = ([0x66, 1, 7], [0x66, 2, 7]);
-    assert_eq!(node.call(Order, &next), [1, 4], "no such source");
-    assert_eq!(node.call(Order, &close), [2, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(node.call(Consensus, &next), [1, 4], "no such source");
+    assert_eq!(node.call(Consensus, &close), [2, 0, 0, 0, 0, 0, 0, 0]);
     let relay = [&[0x66, 5][..], &[8; 20], &[3], &close].concat();
-    assert_eq!(node.call(Order, &relay), [1, 4], "no such node");
+    assert_eq!(node.call(Consensus, &relay), [1, 4], "no such node");
 
     let opened = node.command(&[b"coterie.feed", &[7, 0]]);
     assert_eq!(opened[..13], [0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0]);

@@ -113,7 +113,7 @@ fn put_versions_ahead(cluster: &mut Cluster) -> (usize, [usize; 2]) {
 fn a_follower_whose_versions_are_ahead_keeps_renewed_keys_across_restarts() {
     let mut cluster = started("single");
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let (follower, others) = put_versions_ahead(&mut cluster);
     let mut client = cluster.client(others[0]);
     // Each node expires this key by its own clock, which shows when it has searched the partition for expired keys.

@@ -61,7 +61,7 @@ fn a_sloppy_database_goes_on_with_one_node_of_three() {
 fn a_sloppy_write_does_not_wait_for_a_replica_that_falls_silent() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback).detection(Detection::Moderate));
     cluster.set_policy("DEFAULT", "sloppy_quorum yes write_quorum all");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut client = cluster.client(0);
     client.expect_ok("SET key before");
     cluster.stop(2);
@@ -205,7 +205,7 @@ fn the_default_policy_is_that_of_the_first_node_until_it_is_changed() {
 fn majority_writes_are_strict_and_the_consistency_in_force_is_shown() {
     let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     cluster.kill(2);
     cluster.wait_until_seen_down(2);
     cluster.set_policy("0", "write_quorum majority read_quorum one");
@@ -217,7 +217,7 @@ fn majority_writes_are_strict_and_the_consistency_in_force_is_shown() {
     assert_eq!(shown("0"), "consistency available", "a replica is away");
     assert_eq!(shown("DEFAULT"), "consistency strict");
     cluster.restart(2);
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     assert_eq!(shown("0"), "consistency strict");
     for key in keys().take(20) {
         let lock = |node| cluster.client(node).run(&format!("SET {key} {node} NX"));
@@ -230,7 +230,7 @@ fn majority_writes_are_strict_and_the_consistency_in_force_is_shown() {
 fn a_database_becomes_available_while_another_waits_for_a_replica() {
     let mut cluster = Cluster::start(Setup::new(3, Link::Loopback));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let leader = cluster.only_leader();
     let (away, follower) = match leader {
         0 => (2, 1),
@@ -241,7 +241,7 @@ fn a_database_becomes_available_while_another_waits_for_a_replica() {
     cluster.set_policy("0", "consistency strict");
     cluster.set_policy("1", "consistency available");
     cluster.wait_for_log(leader, &["now eventually consistent", "databases={1}"]);
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     cluster.kill(follower);
     let mut client = in_database(&cluster, leader, 1);
     for key in keys() {
@@ -298,7 +298,7 @@ fn flush_both_kinds(layout: &str) {
     cluster.set_policy("2", "replicas 1 sloppy_quorum yes");
     assert_eq!(cluster.client(0).run("COTERIE.POLICY GET 1"), strict);
     cluster.wait_until_all_lead();
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for node in 0..2 {
         let mut client = cluster.client(node);
         for selected in 0..3 {
@@ -315,7 +315,7 @@ fn flush_both_kinds(layout: &str) {
 fn a_flush_of_everything_without_a_majority_clears_nothing() {
     let mut cluster = Cluster::start(Setup::new(2, Link::Loopback));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut client = cluster.client(0);
     fill(&mut client, 0);
     cluster.kill(1);
@@ -331,7 +331,7 @@ fn a_flush_of_everything_without_a_majority_clears_nothing() {
 fn a_flush_of_everything_needs_no_leader_if_all_databases_merge() {
     let mut cluster = Cluster::start(Setup::new(2, Link::Loopback));
     cluster.set_policy("DEFAULT", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut client = cluster.client(0);
     fill(&mut client, 1);
     cluster.kill(1);

@@ -22,7 +22,7 @@ fn a_follower_is_ready_only_with_the_writes_that_it_missed() {
     for consistency in ["strict", "available"] {
         let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", "single"));
         cluster.set_policy("0", &format!("consistency {consistency}"));
-        cluster.wait_until_merging(consistency == "available");
+        cluster.wait_for_eventual_mode(consistency == "available");
         let leader = cluster.only_leader();
         let follower = (leader + 1) % 3;
         cluster.terminate(follower);

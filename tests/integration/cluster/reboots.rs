@@ -63,7 +63,7 @@ fn lose_writes_of_a_follower(meanwhile: fn(&mut Connection)) -> (Cluster, [usize
     let (mut cluster, nodes @ [leader, second, third]) = start("os");
     // It needs no leader, which must not hide that the others do.
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     // An election counts as stalled sooner.
     cluster.set_detection(Detection::Moderate);
     cluster.kill(third);

@@ -159,7 +159,7 @@ fn a_node_without_a_majority_gives_a_deleted_user_only_eventually_consistent_dat
     cluster.wait_for_log(0, &["3 nodes vote on the topology"]);
     cluster.set_policy("1", "consistency available");
     cluster.set_policy("2", "read_quorum one");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut admin = cluster.client(0);
     admin.expect_ok("ACL SETUSER fired on >word ~* +@all");
     admin.expect_ok("COTERIE.CONSISTENCY WRITE all");

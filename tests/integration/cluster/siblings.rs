@@ -156,7 +156,7 @@ fn only_the_newest_value_remains_in_the_end(cluster: &Cluster) {
         SIBLINGS.GET many -> <context> 3";
     play(&mut client, script);
     cluster.set_policy("1", "consistency strict");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     cluster.wait_until_replicas_agree(2);
     play(&mut client, COLLAPSED);
 }
@@ -173,7 +173,7 @@ fn concurrent_values_are_kept_while_the_policy_says_so() {
     let mut client = connect(&cluster, 1);
     play(&mut client, BEFORE);
     cluster.set_policy("1", "consistency available conflicts siblings");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let example = blocks(
         &text(&repository().join("docs/concepts/siblings.md")),
         "session",

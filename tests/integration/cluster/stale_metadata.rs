@@ -104,7 +104,7 @@ fn a_restarted_node_catches_up_first_and_alone_serves_only_what_may_be_stale() {
     let mut cluster = Cluster::start(setup());
     let mut admin = deploy(&cluster);
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     cluster.kill(2);
     assert_eq!(admin.run("ACL DELUSER fired").integer(), Some(1));
     load_version(&mut admin, 2);

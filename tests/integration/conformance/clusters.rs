@@ -65,7 +65,7 @@ fn replicas_that_merge_keep_the_last_write() {
     create(&mut cluster.client(0));
     cluster.client(1).expect_ok("DEBUG SPILL");
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for_each_key(|key, sample, _| {
         if !MERGEABLE.contains(&sample.name) {
             let reply = cluster.client(0).run(&sample.edits[0].replace('@', key));
@@ -85,7 +85,7 @@ fn replicas_that_merge_keep_the_last_write() {
     }
     edit_mergeable(&mut cluster.client(2));
     cluster.set_policy("0", "consistency strict");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     assert_edited_by(&mut cluster.client(1), 2, edit_mergeable);
 }
 

@@ -191,7 +191,7 @@ fn replicas_and_standbys_get_them_and_keep_them_where_replicas_merge() {
     // The digest covers the rule too, which `TS.INFO` omits where it has no effect.
     let before = digest(&mut cluster.client(0));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for node in cluster.running() {
         spill(&mut cluster.client(node));
         assert_eq!(digest(&mut cluster.client(node)), before);
@@ -199,7 +199,7 @@ fn replicas_and_standbys_get_them_and_keep_them_where_replicas_merge() {
     let (backup, target) = (Backup::new(), Cluster::start(setup()));
     backup.run("backup", cluster.address(0).port());
     backup.run("restore", target.address(0).port());
-    target.wait_until_merging(true);
+    target.wait_for_eventual_mode(true);
     wait_until("the replica has all", || {
         digest(&mut target.client(1)) == before
     });

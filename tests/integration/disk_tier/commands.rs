@@ -229,7 +229,7 @@ fn commands_span_leaders_and_merge() {
         assert_eq!(native.database(0).get("d").await.unwrap().unwrap(), b"end");
     });
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     check(&[
         (
             "SELECT 1; COTERIE.CONSISTENCY WRITE all; SET a 1; SET b x; SET c x; SET d x",

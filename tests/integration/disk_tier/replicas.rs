@@ -252,7 +252,7 @@ fn a_replica_gets_and_repairs_a_list_that_exceeds_its_memory_and_a_lost_value() 
     cluster.wait_until_replicas_agree(2);
 
     cluster.set_policy("1", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     // The list would have to stay in memory.
     assert!(
         !client
@@ -262,7 +262,7 @@ fn a_replica_gets_and_repairs_a_list_that_exceeds_its_memory_and_a_lost_value() 
     cluster.wait_for_log(cluster.only_leader(), &["remain linearizable"]);
     // That does not keep another database from switching back.
     cluster.set_policy("1", "consistency strict");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     at_each(&cluster, assert_never_blocked);
 }
 
@@ -275,7 +275,7 @@ fn eventually_consistent_replicas_exchange_and_repair_cold_values() {
     write(&mut client, "SET", "damaged", &value);
     at_each(&cluster, spill);
     cluster.set_policy("0", "consistency available hinted_handoff no");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for_each_key(&mut client, &["INCR n#", "HINCRBY h# f 1"]);
 
     let mut local = reader(&cluster, 1);
@@ -305,7 +305,7 @@ fn eventually_consistent_replicas_exchange_and_repair_cold_values() {
     cluster.wait_until_replicas_agree(3);
 
     cluster.set_policy("0", "consistency strict");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     cluster.wait_until_replicas_agree(3);
     let mut local = reader(&cluster, 2);
     assert_eq!(

@@ -71,7 +71,7 @@ fn checkpoints_and_restarts_leave_cold_values_alone() {
 fn stubs_of_an_eventually_consistent_database_keep_their_stamps() {
     let mut cluster = Cluster::start(tiered_cluster(Setup::new(2, Link::Loopback)));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let mut client = cluster.client(1);
     write(&mut client, "SET a", 1);
     write(&mut client, "SET b", 2);

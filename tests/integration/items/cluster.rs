@@ -31,7 +31,7 @@ fn with_one_leader_and_with_none() {
     for (database, tag) in [(0, ""), (1, "{t}")] {
         if database == 1 {
             cluster.set_policy("1", "consistency available");
-            cluster.wait_until_merging(true);
+            cluster.wait_for_eventual_mode(true);
         }
         play(
             &mut client,

@@ -79,7 +79,7 @@ fn commands_span_the_partitions_of_a_sharded_cluster() {
 fn eventually_consistent_replicas_converge() {
     let cluster = Cluster::start(setup(3));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     for number in 0..12 {
         let client = &mut cluster.client(number % 3);
         client.expect_ok(&format!("JSON.SET k{number} $ [0,1]"));

@@ -208,7 +208,7 @@ fn a_promotion_commits_decided_transactions_and_aborts_the_others() {
 fn eventually_consistent_databases_are_followed_in_both_directions() {
     let (primary, standby) = (side(2), Cluster::start(setup(2).sharded()));
     primary.set_policy("DEFAULT", "CONSISTENCY available");
-    primary.wait_until_merging(true);
+    primary.wait_for_eventual_mode(true);
     let write = |side: &Cluster| {
         for (node, key) in KEYS.iter().enumerate() {
             play(
@@ -219,7 +219,7 @@ fn eventually_consistent_databases_are_followed_in_both_directions() {
     };
     write(&primary);
     follow(&standby, &primary);
-    standby.wait_until_merging(true);
+    standby.wait_for_eventual_mode(true);
     write(&primary);
     standby.operate(0, &["region", "switchover"]);
     write(&standby);
@@ -241,12 +241,12 @@ fn eventually_consistent_databases_are_followed_in_both_directions() {
 fn an_eventually_consistent_cluster_can_follow_a_standalone_server() {
     let (cluster, server) = (side(2), side(1));
     cluster.set_policy("DEFAULT", "CONSISTENCY available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     play(&mut client(&cluster), "SET a 1; SET b 1; SET c 1");
     follow(&server, &cluster);
     server.operate(0, &["region", "switchover"]);
     play(&mut client(&server), "APPEND a 2; DEL b");
-    cluster.wait_until_merging(false);
+    cluster.wait_for_eventual_mode(false);
     caught_up(&server);
     let before = copies(&cluster);
     play(&mut client(&server), "APPEND a 3");

@@ -191,8 +191,8 @@ fn clusters_of_both_layouts_fail_back_with_an_eventually_consistent_database() {
     write(&old, "MSET a 0 b 0 c 0 d 0");
     follow(&new, &old);
     old.set_policy("1", "consistency available");
-    old.wait_until_merging(true);
-    new.wait_until_merging(true);
+    old.wait_for_eventual_mode(true);
+    new.wait_for_eventual_mode(true);
     write(&old, "SELECT 1; SADD set a; SET kept 1");
     for _ in 0..2 {
         fail_over(&mut old, &mut new, |old| {

@@ -363,7 +363,7 @@ fn clusters_with_tls_finish_an_interrupted_switchover_when_it_is_repeated() {
 fn a_switchover_of_clusters_loses_nothing_and_survives_an_interruption() {
     let (mut east, mut west) = (Cluster::start(setup(2).sharded()), side(2));
     east.set_policy("1", "consistency available");
-    east.wait_until_merging(true);
+    east.wait_for_eventual_mode(true);
     follow(&west, &east);
     let mut at_east = client(&east);
     assert_eq!(

@@ -150,7 +150,7 @@ fn an_eventually_consistent_database_agrees_once_it_has_converged() {
     cluster.client(0).expect_ok(CREATE);
     fill(&mut cluster.client(0), 20);
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     run(
         &mut cluster.client(1),
         &["DEL doc:0", "HSET doc:1 tag even"],

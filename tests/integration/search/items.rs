@@ -90,7 +90,7 @@ fn so_it_is_with_cold_values() {
 fn so_it_is_in_an_eventually_consistent_database() {
     let cluster = Cluster::start(Setup::new(3, Link::Loopback));
     cluster.set_policy("0", "consistency available");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     let client = &mut cluster.client(1);
     client.expect_ok("COTERIE.CONSISTENCY WRITE all");
     follows_random_changes(client, 100, |_| ());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coterie_protocol::internal::{Frame, Kind, Service};
 
-/// First byte of the pushes in `Service::Order` that grant a lease.
+/// First byte of the pushes in `Service::Consensus` that grant a lease.
 pub const LEASE_GRANT: u8 = 1;
 /// Minimum throughput that is expected between nodes, in bytes per millisecond: 10 MiB/s.
 const BYTES_PER_MS: usize = 10 * 1024 * 1024 / 1000;
@@ -22,8 +22,8 @@ fn is_periodic(frame: &Frame, body: &[u8]) -> bool {
     match frame.kind {
         Kind::Ping | Kind::Pong => true,
         // Heartbeats, and the leases that a busy node asks for on its links.
-        Kind::Send if is(Service::Order) => true,
-        Kind::Push if is(Service::Order) => body.first() == Some(&LEASE_GRANT),
+        Kind::Send if is(Service::Consensus) => true,
+        Kind::Push if is(Service::Consensus) => body.first() == Some(&LEASE_GRANT),
         _ => is(Service::Raft) || is(Service::Membership),
     }
 }

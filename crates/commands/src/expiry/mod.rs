@@ -44,14 +44,14 @@ impl Form {
     }
 
     /// Converts a field's expiry to this format, rounded up.
-    pub(crate) fn tell_rounded_up(self, expire_at: u64, now_ms: u64) -> i64 {
+    pub(crate) fn convert_rounded_up(self, expire_at: u64, now_ms: u64) -> i64 {
         let base = if self.is_relative { now_ms } else { 0 };
         let left = expire_at.saturating_sub(base);
         left.div_ceil(self.unit_ms.into()) as i64
     }
 
     /// Converts a key's expiry to this format, rounded to the nearest unit.
-    fn tell(self, expire_at: u64, now_ms: u64) -> i64 {
+    fn convert(self, expire_at: u64, now_ms: u64) -> i64 {
         let base = if self.is_relative { now_ms } else { 0 };
         let unit = u64::from(self.unit_ms);
         ((expire_at.saturating_sub(base) + unit / 2) / unit) as i64
@@ -164,29 +164,29 @@ fn persist(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 fn ttl(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_expiry(call, SECONDS)
+    reply_with_expiry(call, SECONDS)
 }
 
 fn pttl(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_expiry(call, MILLISECONDS)
+    reply_with_expiry(call, MILLISECONDS)
 }
 
 fn expiretime(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_expiry(call, UNIX_SECONDS)
+    reply_with_expiry(call, UNIX_SECONDS)
 }
 
 fn pexpiretime(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_expiry(call, UNIX_MILLISECONDS)
+    reply_with_expiry(call, UNIX_MILLISECONDS)
 }
 
 /// Replies with a key's expiry: -2 if the key is missing, -1 if it has no expiry.
-fn tell_expiry(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
+fn reply_with_expiry(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     let now_ms = call.transaction.now_ms();
     let found = call.transaction.peek(call.database, call.request.arg(1));
     let time = match found.map(|entry| entry.expire_at()) {
         None => -2,
         Some(None) => -1,
-        Some(Some(at)) => form.tell(at, now_ms),
+        Some(Some(at)) => form.convert(at, now_ms),
     };
     call.reply.integer(time);
     Ok(())
@@ -219,10 +219,10 @@ mod tests {
         assert_eq!(SECONDS.resolve(i64::MIN / 1000 - 1, now_ms), None);
         assert!(MILLISECONDS.resolve(i64::MIN, now_ms).is_some());
         assert_eq!(
-            UNIX_SECONDS.tell(i64::MAX as u64, now_ms),
+            UNIX_SECONDS.convert(i64::MAX as u64, now_ms),
             9_223_372_036_854_776
         );
-        assert_eq!(SECONDS.tell(now_ms + 1499, now_ms), 1);
-        assert_eq!(SECONDS.tell(now_ms + 1500, now_ms), 2);
+        assert_eq!(SECONDS.convert(now_ms + 1499, now_ms), 1);
+        assert_eq!(SECONDS.convert(now_ms + 1500, now_ms), 2);
     }
 }

@@ -301,25 +301,25 @@ pub fn hpersist(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `HTTL`: returns the remaining seconds until fields expire.
 pub fn httl(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_times(call, SECONDS)
+    reply_with_expiries(call, SECONDS)
 }
 
 /// `HPTTL`: returns the remaining milliseconds until fields expire.
 pub fn hpttl(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_times(call, MILLISECONDS)
+    reply_with_expiries(call, MILLISECONDS)
 }
 
 /// `HEXPIRETIME`: returns when fields expire, as a Unix time in seconds.
 pub fn hexpiretime(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_times(call, UNIX_SECONDS)
+    reply_with_expiries(call, UNIX_SECONDS)
 }
 
 /// `HPEXPIRETIME`: returns when fields expire, as a Unix time in milliseconds.
 pub fn hpexpiretime(call: &mut Call<'_, '_>) -> CommandResult {
-    tell_times(call, UNIX_MILLISECONDS)
+    reply_with_expiries(call, UNIX_MILLISECONDS)
 }
 
-fn tell_times(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
+fn reply_with_expiries(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
     let now_ms = call.transaction.now_ms();
     let key = call.request.arg(1);
     hash_of(call.transaction.peek_quietly(call.database, key))?;
@@ -329,7 +329,7 @@ fn tell_times(call: &mut Call<'_, '_>, form: Form) -> CommandResult {
         None => NO_FIELD,
         Some(hash) => hash
             .expire_at(field)
-            .map_or(NO_EXPIRY, |at| form.tell_rounded_up(at, now_ms)),
+            .map_or(NO_EXPIRY, |at| form.convert_rounded_up(at, now_ms)),
     };
     let times: Vec<i64> = fields.iter().map(time).collect();
     reply(call, &times);

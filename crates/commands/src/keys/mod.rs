@@ -286,12 +286,12 @@ fn check_flush_mode(call: &Call<'_, '_>) -> CommandResult {
 
 /// Empties the selected databases. Those that are empty already need no log record.
 fn clear(call: &mut Call<'_, '_>, wanted: impl Fn(DatabaseId) -> bool) -> CommandResult {
-    let mut merged = call
+    let mut eventual_databases = call
         .transaction
         .partitions()
-        .flat_map(|it| it.merged().iter());
-    let is_elsewhere = call.transaction.is_confined() || merged.any(&wanted);
-    drop(merged);
+        .flat_map(|it| it.eventual_databases().iter());
+    let is_elsewhere = call.transaction.is_confined() || eventual_databases.any(&wanted);
+    drop(eventual_databases);
     if call.transaction.is_of_several() && is_elsewhere {
         return Err(CommandError::line(
             "ERR In a cluster, a transaction can only flush linearizable databases, and needs 'layout single' for that",

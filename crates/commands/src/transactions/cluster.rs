@@ -17,7 +17,9 @@ use coterie_executor::reply::{Replies, encoded, write_error};
 use coterie_executor::routing::distributed;
 use coterie_executor::routing::router::{CROSS_SLOT, SPREAD, is_about_data, may_lock_any};
 use coterie_executor::scatter::whole_partitions::WholePartitions;
-use coterie_executor::session::multi::{Queue, Seen, UNIT, WATCHED, Watched, watched_state};
+use coterie_executor::session::multi::{
+    Queue, Seen, TRANSACTION_COMMAND, WATCHED, Watched, watched_state,
+};
 use coterie_executor::session::{Origin, Session, track_read};
 use coterie_executor::spec::CommandSpec;
 use coterie_executor::spec::routing_keys::{NO_KEY, is_about_keys};
@@ -317,7 +319,7 @@ impl<'k> Target<'k> {
         })
     }
 
-    /// Returns the [`UNIT`] command that carries the transaction; `None` if no keys are concerned.
+    /// Returns the [`TRANSACTION_COMMAND`] command that carries the transaction; `None` if no keys are concerned.
     fn request(self) -> Option<OwnedRequest> {
         let requests = self
             .requests
@@ -328,13 +330,13 @@ impl<'k> Target<'k> {
             requests: requests.collect(),
         }
         .encode();
-        let mut words = vec![UNIT.as_bytes(), &blob];
+        let mut words = vec![TRANSACTION_COMMAND.as_bytes(), &blob];
         words.extend(&self.keys);
         (!self.keys.is_empty()).then(|| OwnedRequest::new(&words))
     }
 }
 
-/// Handles [`UNIT`]: executes the transaction in its [`TransactionRequest`].
+/// Handles [`TRANSACTION_COMMAND`]: executes the transaction in its [`TransactionRequest`].
 pub fn execute_request(
     mut opening: Opening<'_>,
     request: Request<'_>,

@@ -96,16 +96,20 @@ pub static COMMANDS: &[CommandSpec] = &[
         .locks(Locks::KeysWithUndo)
         .positions(Keys::FIRST)
         .complexity("That of the transaction's commands"),
-    command(coterie_executor::session::multi::UNIT, -2, TRANSACTION)
-        .handler(Handler::Transaction(cluster::execute_request))
-        .summary("Internal: a transaction that another node sends.")
-        .flags(&[Flags::WRITE, Flags::UNLOGGED, Flags::INTERNAL])
-        .positions(Keys::Range {
-            first: 2,
-            last: -1,
-            step: 1,
-        })
-        .complexity("That of the transaction's commands"),
+    command(
+        coterie_executor::session::multi::TRANSACTION_COMMAND,
+        -2,
+        TRANSACTION,
+    )
+    .handler(Handler::Transaction(cluster::execute_request))
+    .summary("Internal: a transaction that another node sends.")
+    .flags(&[Flags::WRITE, Flags::UNLOGGED, Flags::INTERNAL])
+    .positions(Keys::Range {
+        first: 2,
+        last: -1,
+        step: 1,
+    })
+    .complexity("That of the transaction's commands"),
     command(distributed::SEEN, -2, TRANSACTION)
         .handler(Handler::Data(cluster::seen))
         .summary("Internal: the states of keys that another node watches.")

@@ -341,7 +341,9 @@ impl World {
                 node.mark_behind(term);
             }
             (node.data[id], node.memory.is_resyncing[id]) = (data, false);
-            return node.replicas[id].filled(position).then_some(());
+            return node.replicas[id]
+                .end_snapshot_transfer(position)
+                .then_some(());
         }
         // The leader hears that a vote has stopped this partition only together with that vote, and steps down.
         if group::is_behind(&node.replicas[id], term) && node.replicas[1 - id].voted_term() > term {
@@ -355,7 +357,7 @@ impl World {
             node.mark_behind(term);
         }
         (node.data[id], node.memory.is_resyncing[id]) = (0, true);
-        node.replicas[id].fill(term).ok()
+        node.replicas[id].begin_snapshot_transfer(term).ok()
     }
 
     fn acknowledge(&mut self, node: usize, leader: usize) {

@@ -29,7 +29,7 @@ pub use base::Base;
 pub use base::BasePart;
 pub use consistent_cut::{ConsistentCut, Trace, TransactionRecord};
 pub use rebuilt::Rebuilt;
-pub use replicas::{MergedWrite, Position};
+pub use replicas::{EventualWrite, Position};
 pub use scratch::Directory;
 pub(crate) use scratch::Scratch;
 pub use times::{Unaligned, align_times};

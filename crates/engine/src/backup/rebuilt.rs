@@ -121,17 +121,17 @@ impl Rebuilt {
         timed.append(&mut payload);
         Item::of_base(EFFECTS, version, &timed).encode(&mut item);
         self.tracer.limit = None;
-        self.take_in_bridge(&item, u64::MAX)
+        self.apply_bridge(&item, u64::MAX)
     }
 
     /// Applies the next items of the history, except for changes after `until_ms`.
-    pub fn take_in(&mut self, items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
+    pub fn apply_items(&mut self, items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
         self.replay(items, until_ms, false)
     }
 
     /// The same for changes from other logs, of which the history has none yet. Their versions can't tell that, since each
     /// replica may give a change another one.
-    pub fn take_in_bridge(&mut self, items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
+    pub fn apply_bridge(&mut self, items: &[u8], until_ms: u64) -> Result<(), HistoryError> {
         self.start = Version::ZERO;
         self.replay(items, until_ms, true)
     }
@@ -217,7 +217,7 @@ impl Rebuilt {
         mut visit: impl FnMut(DatabaseId, &Entry) -> Result<(), E>,
     ) -> io::Result<Result<(), E>> {
         let store = self.scratch.store();
-        store.lock(ONLY).drop_unmerged();
+        store.lock(ONLY).drop_stale_eventual_keys();
         let mut visit_live = |database, entry: &Entry| match entry.is_expired(self.at_ms)
             || entry.is_lapsed(self.at_ms)
         {

@@ -14,7 +14,7 @@ pub type Position = (u64, u64);
 
 /// Identity of a write to an eventually consistent database. It is the same in the logs of all replicas.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct MergedWrite<'a> {
+pub struct EventualWrite<'a> {
     /// When it was made.
     pub version: Version,
     incarnation: Incarnation,
@@ -22,7 +22,7 @@ pub struct MergedWrite<'a> {
     effects: &'a [u8],
 }
 
-impl MergedWrite<'_> {
+impl EventualWrite<'_> {
     /// Returns a hash that tells it from other writes with its version.
     pub fn digest(&self) -> [u8; 16] {
         let seed = u64::from(self.incarnation.0) << 16 | u64::from(self.database.0);
@@ -54,10 +54,10 @@ impl<'a> Change<'a> {
     }
 
     /// Returns the write to an eventually consistent database, if the change is one.
-    pub fn merged_write(&self) -> Option<MergedWrite<'a>> {
+    pub fn eventual_write(&self) -> Option<EventualWrite<'a>> {
         let (item, _) = Item::split(self.item).filter(|(item, _)| item.kind != EFFECTS)?;
         let (incarnation, effects) = effects_of(item.kind, item.payload)?;
-        Some(MergedWrite {
+        Some(EventualWrite {
             version: item.version,
             incarnation,
             database: item.database,

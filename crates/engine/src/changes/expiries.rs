@@ -30,7 +30,7 @@ impl Engine {
 
     /// Logs the merged keys that have expired by a switch of consistency modes, which drops them without a record.
     pub(crate) fn expire_before_switch(&self, guard: &mut PartitionGuard<'_>, time_ms: u64) {
-        if self.keeps_changes() && !guard.merged().is_empty() {
+        if self.keeps_changes() && !guard.eventual_databases().is_empty() {
             guard.show(ConsistencyMode::Eventual);
             guard.collect_due(usize::MAX, time_ms);
             self.flush_expiries(guard);

@@ -335,7 +335,7 @@ pub(crate) fn restore_block(
         },
         MARKS => {
             let marks = rest.get(2..).and_then(decode_marks).ok_or(Problem::Block)?;
-            partition.merge_all_if_untold();
+            partition.assume_eventual_if_unrecorded();
             partition.set_joined(marks.joined);
             // Tombstones are held until all blocks are restored, since the blocks have changes from before the GC watermark.
             partition.hold_tombstones(true);

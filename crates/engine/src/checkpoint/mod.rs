@@ -317,10 +317,10 @@ impl Engine {
 
     fn checkpoint_metadata(&self) -> Vec<u8> {
         let mut metadata = layout_payload(self.store.layout());
-        let merged = self.marks.all(ConsistencyMode::Eventual);
+        let eventual = self.marks.all(ConsistencyMode::Eventual);
         let between = (Incarnation::default(), LogOffset::ZERO);
         let linearizable = self.marks.all(ConsistencyMode::Linearizable);
-        for (incarnation, offset) in merged.into_iter().chain([between]).chain(linearizable) {
+        for (incarnation, offset) in eventual.into_iter().chain([between]).chain(linearizable) {
             metadata.extend_from_slice(&incarnation.0.to_le_bytes());
             metadata.extend_from_slice(&offset.to_u64().to_le_bytes());
         }

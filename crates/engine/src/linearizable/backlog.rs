@@ -316,7 +316,7 @@ impl Engine {
         }
         self.free(guard);
         drop(running);
-        self.tell_departed();
+        self.notify_expired();
     }
 
     fn apply_logged(&self, guard: &mut PartitionGuard<'_>, change: &Change, effects: &[u8]) {

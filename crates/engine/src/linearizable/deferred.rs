@@ -137,7 +137,7 @@ pub struct Deferred {
     /// Whether a string may be split.
     pub(crate) splits_strings: bool,
     /// Whether the keys are eventually consistent. Their receivers accept only collections in parts.
-    is_merged: bool,
+    is_eventual: bool,
     interruptions: Arc<Interruptions>,
     /// For the latest block.
     reservation: Reservation,
@@ -157,7 +157,7 @@ impl Deferred {
             is_begun: false,
             derived,
             splits_strings: true,
-            is_merged: false,
+            is_eventual: false,
             interruptions: engine.interruptions.clone(),
             reservation: engine.working_memory.reservation(Consumer::Transfer),
         }
@@ -169,7 +169,7 @@ impl Deferred {
 
     /// Takes over an entry unless it is quick to encode under its lock. Returns whether it did.
     pub(crate) fn add(&mut self, partition: &Partition, entry: &Entry) -> bool {
-        self.is_merged = partition.is_eventually_consistent();
+        self.is_eventual = partition.is_eventually_consistent();
         if entry.is_stub() {
             self.add_whole(partition, entry);
             return true;
@@ -177,7 +177,7 @@ impl Deferred {
             return false;
         }
         let needs_spool = can_spool(entry) && self.interruptions.has(entry.key());
-        if !self.is_merged && !needs_spool && self.may_split(entry) {
+        if !self.is_eventual && !needs_spool && self.may_split(entry) {
             let reader = ValueReader::new(entry, self.derived, self.reservation.pool());
             self.add_long(entry, Rest::Snapshot(reader));
         } else if entry.allocated_bytes() > LONG_CHUNK_BYTES {
@@ -325,7 +325,9 @@ impl Deferred {
     }
 
     fn add_loaded(&mut self, entry: Entry, block: &mut Vec<u8>) {
-        if self.is_merged || !self.may_split(&entry) || entry.allocated_bytes() <= LONG_CHUNK_BYTES
+        if self.is_eventual
+            || !self.may_split(&entry)
+            || entry.allocated_bytes() <= LONG_CHUNK_BYTES
         {
             return self.put(&entry, block);
         }

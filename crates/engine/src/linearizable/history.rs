@@ -255,7 +255,7 @@ impl Engine {
                 return true;
             };
             guard.index_position(self.log.appended());
-            guard.index_merged(self.log.appended());
+            guard.index_eventual(self.log.appended());
             if let Some(index) = guard.log_index() {
                 index.remove_before(oldest);
             }

@@ -67,12 +67,12 @@ impl Engine {
             }
             self.flush_expiries(&mut guard);
             if was_eventual {
-                guard.merge_all_if_untold();
+                guard.assume_eventual_if_unrecorded();
             }
             // Not the same history as that of a replica that has always been empty.
             let end = if guard.has_keys() {
                 self.log.appended()
-            } else if !guard.merged().is_empty() {
+            } else if !guard.eventual_databases().is_empty() {
                 MERGED
             } else {
                 LogOffset::ZERO
@@ -83,10 +83,10 @@ impl Engine {
             if let Some(loss) = loss {
                 guard.change_replica(|replica| record_loss(replica, loss));
             }
-            if !guard.merged().is_empty() {
+            if !guard.eventual_databases().is_empty() {
                 let modes = Modes {
                     is_good: true,
-                    merged: guard.merged().clone(),
+                    eventual_databases: guard.eventual_databases().clone(),
                     ..Modes::default()
                 };
                 self.log_modes(&mut guard, &modes);
@@ -100,7 +100,7 @@ impl Engine {
         let (mut intents, mut was_member) = (Vec::new(), false);
         for id in self.store.ids() {
             let mut guard = self.store.lock(id);
-            if guard.is_linearizable_replica() || !guard.merged().is_empty() {
+            if guard.is_linearizable_replica() || !guard.eventual_databases().is_empty() {
                 intents.extend(guard.intents_mut().map(std::mem::take));
                 guard.go_alone();
                 was_member = true;

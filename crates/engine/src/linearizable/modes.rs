@@ -31,12 +31,13 @@ impl Engine {
             return Default::default();
         }
         let guard = self.store.lock(partition);
-        (guard.merged().clone(), guard.closed())
+        (guard.eventual_databases().clone(), guard.closed())
     }
 
     /// Returns whether any database of a partition is eventually consistent.
     pub fn has_eventual_databases(&self, partition: PartitionId) -> bool {
-        self.store.has_eventual_databases() && !self.store.lock(partition).merged().is_empty()
+        self.store.has_eventual_databases()
+            && !self.store.lock(partition).eventual_databases().is_empty()
     }
 
     /// Returns whether a full disk keeps databases from becoming eventually consistent.
@@ -67,7 +68,7 @@ impl Engine {
             guard.close(databases.clone());
             let modes = Modes {
                 is_good: true,
-                merged: guard.merged().clone(),
+                eventual_databases: guard.eventual_databases().clone(),
                 closed: databases,
                 ..Modes::default()
             };
@@ -83,16 +84,16 @@ impl Engine {
         &self,
         partition: PartitionId,
         term: Term,
-        merged: Databases,
+        eventual_databases: Databases,
     ) -> Option<LogOffset> {
-        let _loaded = self.load_collections(partition, &merged)?;
+        let _loaded = self.load_collections(partition, &eventual_databases)?;
         let mut guard = self.store.lock(partition);
         let leads = |replica: &ReplicaState| replica.leads() && replica.voted_term() == term;
         if !guard.replica().is_some_and(leads) {
             return None;
         }
-        let linearizable = guard.merged().without(&merged);
-        let closed = merged.without(guard.merged());
+        let linearizable = guard.eventual_databases().without(&eventual_databases);
+        let closed = eventual_databases.without(guard.eventual_databases());
         // Distributed transactions need a leader to end. No new ones begin in these databases.
         if guard
             .intents_mut()?
@@ -125,7 +126,7 @@ impl Engine {
             keeps_keys: false,
             at,
             time_ms,
-            merged,
+            eventual_databases,
             closed,
             digests,
         };
@@ -148,7 +149,7 @@ impl Engine {
         body: &[u8],
     ) -> Result<Option<LogOffset>, Problem> {
         let modes = Modes::decode(body).ok_or(Problem::Block)?;
-        let loaded = self.load_collections(partition, &modes.merged);
+        let loaded = self.load_collections(partition, &modes.eventual_databases);
         let mut guard = self.store.lock(partition);
         let is_next = |replica: &ReplicaState| replica.would_take(from, end);
         if !guard.replica().is_some_and(is_next) {
@@ -186,7 +187,7 @@ impl Engine {
         let guard = self.store.lock(partition);
         let modes = Modes {
             is_good: false,
-            keeps_keys: !is_moving_here && *guard.merged() == modes.merged,
+            keeps_keys: !is_moving_here && *guard.eventual_databases() == modes.eventual_databases,
             ..modes
         };
         Ok(self.take_modes(guard, modes))
@@ -210,7 +211,7 @@ impl Engine {
         Modes {
             is_good: false,
             at: guard.version(),
-            merged: guard.merged().clone(),
+            eventual_databases: guard.eventual_databases().clone(),
             closed: guard.closed(),
             ..Modes::default()
         }
@@ -235,7 +236,7 @@ mod tests {
                 keeps_keys,
                 at: Version::from_bits(at),
                 time_ms,
-                merged: databases.iter().map(|number| DatabaseId(*number)).collect(),
+                eventual_databases: databases.iter().map(|number| DatabaseId(*number)).collect(),
                 closed: databases.first().map(|number| DatabaseId(*number)).into_iter().collect(),
                 digests: digests.iter().map(|(number, digest)| (DatabaseId(*number), *digest)).collect(),
             };

@@ -241,7 +241,7 @@ impl World {
             }
         }
         self.has_eventual_databases = !self.has_eventual_databases;
-        let merged = match self.has_eventual_databases {
+        let eventual_databases = match self.has_eventual_databases {
             true => std::iter::once(DatabaseId::DEFAULT).collect(),
             false => Databases::default(),
         };
@@ -250,7 +250,11 @@ impl World {
         for id in leader.store().ids() {
             // The second time when it is committed.
             for _ in 0..2 {
-                assert!(leader.change_over(id, self.term, merged.clone()).is_some());
+                assert!(
+                    leader
+                        .change_over(id, self.term, eventual_databases.clone())
+                        .is_some()
+                );
             }
         }
         assert_eq!(self.nodes[0].seen(self.now_ms), before);

@@ -175,12 +175,17 @@ impl Engine {
 
     /// Begins a full or partial resynchronization.
     pub(crate) fn begin_resync(&self, partition: PartitionId, term: Term) -> Result<(), Outdated> {
-        if term.is_grouped() && self.replica_of(partition).fill(term).is_ok() {
+        if term.is_grouped()
+            && self
+                .replica_of(partition)
+                .begin_snapshot_transfer(term)
+                .is_ok()
+        {
             self.note_prior_votes(term);
             self.mark_behind(term);
         }
         let mut guard = self.store.lock(partition);
-        guard.change_replica(|replica| replica.fill(term))?;
+        guard.change_replica(|replica| replica.begin_snapshot_transfer(term))?;
         self.log_replica(&mut guard);
         Ok(())
     }
@@ -236,7 +241,7 @@ impl Engine {
             self.mark_behind(position.term);
         }
         let mut guard = self.store.lock(partition);
-        let is_in_sync = guard.change_replica(|replica| replica.filled(position));
+        let is_in_sync = guard.change_replica(|replica| replica.end_snapshot_transfer(position));
         self.log_replica(&mut guard);
         if guard.cold_totals().damaged > 0 {
             self.tiering().ask_for_repair();

@@ -56,16 +56,16 @@ impl ExpiryCycle {
                         false => engine.pass_time(&mut partition, now_ms),
                     };
                     spent += partition.collect_due(SLICE, now_ms).max(1);
-                    engine.tell_departed_in(&mut partition);
+                    engine.notify_expired_in(&mut partition);
                     engine.flush_expiries(&mut partition);
                     // The rest waits for the time of the leader.
                     is_over = partition.due_at() >= now_ms && partition.is_linearizable_replica();
                 }
                 let mut garbage = partition.take_garbage();
-                if !partition.merged().is_empty() {
+                if !partition.eventual_databases().is_empty() {
                     partition.show(ConsistencyMode::Eventual);
                     spent += partition.collect_due(SLICE, now_ms).max(1);
-                    engine.tell_departed_in(&mut partition);
+                    engine.notify_expired_in(&mut partition);
                     if partition.has_unlogged() {
                         // Consumers that resume here from an earlier GC watermark must find the record after it.
                         partition.clock().observe(Version::new(now_ms, 0));
@@ -87,7 +87,7 @@ impl ExpiryCycle {
                 break;
             }
         }
-        engine.tell_departed();
+        engine.notify_expired();
         spent >= budget
     }
 

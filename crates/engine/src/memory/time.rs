@@ -132,7 +132,7 @@ impl Engine {
             return;
         }
         guard.remove_all_expired(from_ms);
-        self.tell_departed_in(guard);
+        self.notify_expired_in(guard);
         let timing = Timing {
             time_ms: Some(now_ms),
             set_back_from_ms: Some(from_ms),
@@ -195,7 +195,7 @@ impl Engine {
         let is_logged = guard.is_sealed() || self.try_to_log_time(guard, self.held(now_ms));
         let time_ms = guard.time();
         guard.remove_all_expired(time_ms);
-        self.tell_departed_in(guard);
+        self.notify_expired_in(guard);
         self.flush_expiries(guard);
         is_logged
     }

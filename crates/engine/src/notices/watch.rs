@@ -148,7 +148,7 @@ impl Engine {
     }
 
     /// Delivers notices of keys that were found expired outside transactions.
-    pub fn tell_departed(&self) {
+    pub fn notify_expired(&self) {
         let departed = self.store.departed();
         for (partition, mode, discards, expiries) in departed.take_expiries() {
             let role = match self.store.voted_term(partition) {
@@ -173,7 +173,7 @@ impl Engine {
     }
 
     /// Reports the keys that have expired in a partition that is still locked, so that no later change overtakes them.
-    pub(crate) fn tell_departed_in(&self, guard: &mut PartitionGuard<'_>) {
+    pub(crate) fn notify_expired_in(&self, guard: &mut PartitionGuard<'_>) {
         if guard.has_departed()
             && let Some(basis) = Basis::of(std::slice::from_ref(guard), None, false)
         {
@@ -228,6 +228,6 @@ impl Engine {
                 ..Report::new(0, notices.collect())
             });
         }
-        self.tell_departed();
+        self.notify_expired();
     }
 }

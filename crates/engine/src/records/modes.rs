@@ -27,7 +27,7 @@ pub struct Modes {
     /// The time by which their keys expire, in Unix milliseconds; `None` if it is that of the version.
     pub time_ms: Option<u64>,
     /// The eventually consistent databases.
-    pub merged: Databases,
+    pub eventual_databases: Databases,
     /// Those of them that take no more writes.
     pub closed: Databases,
     /// The leader's digests of the databases that become linearizable.
@@ -45,7 +45,7 @@ impl Modes {
         );
         out.extend_from_slice(&self.at.to_bits().to_le_bytes());
         out.extend(self.time_ms.into_iter().flat_map(u64::to_le_bytes));
-        self.merged.encode(out);
+        self.eventual_databases.encode(out);
         self.closed.encode(out);
         for (database, digest) in &self.digests {
             out.extend_from_slice(&database.0.to_le_bytes());
@@ -63,7 +63,7 @@ impl Modes {
                 .split_first_chunk()
                 .map(|(time, rest)| (Some(u64::from_le_bytes(*time)), rest))?,
         };
-        let (merged, rest) = Databases::decode(rest)?;
+        let (eventual_databases, rest) = Databases::decode(rest)?;
         let (closed, rest) = Databases::decode(rest)?;
         let digests = rest.chunks(10).map(|digest| {
             let (database, digest) = digest.split_first_chunk()?;
@@ -75,7 +75,7 @@ impl Modes {
             keeps_keys: flags & KEEPS_KEYS != 0,
             time_ms,
             at: Version::from_bits(u64::from_le_bytes(*at)),
-            merged,
+            eventual_databases,
             closed,
             digests: digests.collect::<Option<_>>()?,
         })
@@ -83,7 +83,8 @@ impl Modes {
 
     /// Returns whether a replica begins with a record to copy the eventually consistent databases of a partition from others.
     pub fn are_copied_by(record: &Record<'_>) -> bool {
-        let are_copied = |it: Modes| !it.is_good && !it.keeps_keys && !it.merged.is_empty();
+        let are_copied =
+            |it: Modes| !it.is_good && !it.keeps_keys && !it.eventual_databases.is_empty();
         record.kind == MODES && Modes::decode(record.payload).is_some_and(are_copied)
     }
 
@@ -105,6 +106,6 @@ pub(crate) fn replay_modes(partition: &mut PartitionGuard<'_>, modes: Modes) {
         partition.set_progress(None);
     }
     let carry = modes.carry();
-    partition.change_over(modes.merged, carry);
+    partition.change_over(modes.eventual_databases, carry);
     partition.close(modes.closed);
 }

@@ -250,7 +250,7 @@ impl<'a> Loading<'a> {
             return;
         }
         if since.is_some() {
-            self.partition.merge_all_if_untold();
+            self.partition.assume_eventual_if_unrecorded();
         }
         // All that was merged since is in the log, too.
         self.partition.show(ConsistencyMode::Eventual);
@@ -409,7 +409,7 @@ impl<'a> Loading<'a> {
     }
 
     fn apply(&mut self, (database, effect, stamp, _): Change<'_, '_>, access: &AccessClock) {
-        self.partition.merge_none_if_untold();
+        self.partition.assume_linearizable_if_unrecorded();
         self.partition
             .apply(database, effect, stamp.version, access);
         // Large values that are replaced during replay are freed here, since no client waits.
@@ -418,7 +418,7 @@ impl<'a> Loading<'a> {
 
     /// Merges a change. Merging is idempotent, so nothing has to be skipped.
     fn merge(&mut self, (database, effect, stamp, _): Change<'_, '_>, access: &AccessClock) {
-        self.partition.merge_all_if_untold();
+        self.partition.assume_eventual_if_unrecorded();
         self.partition.show(ConsistencyMode::Eventual);
         self.partition.merge(database, effect, stamp, access);
         drop(self.partition.take_garbage());

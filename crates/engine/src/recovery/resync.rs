@@ -38,7 +38,7 @@ impl Loading<'_> {
         if self.is_linearizable_replica() {
             // The position in the checkpoint may include records that are still to come.
             self.partition.index_position_after(self.start, offset);
-            self.partition.index_merged(offset);
+            self.partition.index_eventual(offset);
         }
     }
 

@@ -196,7 +196,7 @@ impl Load<'_> {
         }
         if records.peek().is_none() {
             for loading in loader.partitions.iter_mut().flatten() {
-                loading.partition.drop_unmerged();
+                loading.partition.drop_stale_eventual_keys();
                 drop(loading.partition.take_garbage());
             }
         }

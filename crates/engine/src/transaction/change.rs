@@ -303,9 +303,9 @@ impl Transaction<'_> {
             && self.guards.iter().all(|guard| guard.is_tapped())
             && self.incarnation.is_none()
         {
-            tap::tell_everywhere(&mut self.guards, database, &Effect::Clear);
+            tap::propagate_to_all(&mut self.guards, database, &Effect::Clear);
         } else {
-            (self.guards.iter_mut()).for_each(|guard| guard.tell_all(database));
+            (self.guards.iter_mut()).for_each(|guard| guard.propagate_database(database));
         }
         for index in 0..self.guards.len() {
             let (version, guard) = (self.version_in(index, version), &mut self.guards[index]);
@@ -342,7 +342,7 @@ impl Transaction<'_> {
             undo.push(Undo::Swap(database, *with));
         }
         let version = self.record(database, effect);
-        tap::tell_everywhere(&mut self.guards, database, effect);
+        tap::propagate_to_all(&mut self.guards, database, effect);
         for index in 0..self.guards.len() {
             let version = self.version_in(index, version);
             self.guards[index].apply(database, effect, version, &self.moment.access);

@@ -26,8 +26,10 @@ impl Transaction<'_> {
             now_ms, database, ..
         } = self.moment;
         let is_alike = match self.group() {
-            Some(term) => group_of(&guard) == Some(term) && !guard.merged().contains(database),
-            None => !guard.is_linearizable_replica() && guard.merged().is_empty(),
+            Some(term) => {
+                group_of(&guard) == Some(term) && !guard.eventual_databases().contains(database)
+            }
+            None => !guard.is_linearizable_replica() && guard.eventual_databases().is_empty(),
         };
         // All partitions must see one time, and none goes back.
         if !is_alike || self.engine.time_in(&mut guard, now_ms) > now_ms {

@@ -183,7 +183,7 @@ impl LongCommands {
     }
 
     /// The same for a script or a transaction of another node.
-    pub async fn unit_thread(&self) -> OwnedSemaphorePermit {
+    pub async fn transaction_thread(&self) -> OwnedSemaphorePermit {
         let threads = self.transaction_threads.clone();
         threads.acquire_owned().await.expect("it is never closed")
     }

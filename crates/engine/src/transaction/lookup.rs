@@ -75,11 +75,11 @@ impl Transaction<'_> {
         database: DatabaseId,
         key: &[u8],
         touch: bool,
-        tells_miss: bool,
+        notifies_miss: bool,
     ) -> Option<&Entry> {
         let index = self.guard(key);
         if !self.wanted.is_nothing() {
-            self.note_lookup(database, key, tells_miss);
+            self.note_lookup(database, key, notifies_miss);
         }
         let clock = touch.then_some(&self.moment.access);
         let found = self.guards[index].get(database, key, self.moment.now_ms, clock);

@@ -11,7 +11,7 @@ use crate::{Basis, Report};
 impl Transaction<'_> {
     /// Returns whether any notices are wanted.
     #[inline]
-    pub fn tells_events(&self) -> bool {
+    pub fn wants_notices(&self) -> bool {
         !self.wanted.is_nothing()
     }
 
@@ -128,7 +128,7 @@ impl Transaction<'_> {
 
     /// Reports the notices so far, while the partitions are still locked. Invalidations of expired keys must be sent
     /// before the client's reads in the same transaction are remembered for client-side caching.
-    pub fn tell_now(&mut self) {
+    pub fn send_notices(&mut self) {
         self.note_departed();
         if self.notices.is_empty() {
             return;
@@ -148,10 +148,10 @@ impl Transaction<'_> {
     }
 
     /// Records that a key has expired, or that a missing key was looked up.
-    pub(super) fn note_lookup(&mut self, database: DatabaseId, key: &[u8], tells_miss: bool) {
+    pub(super) fn note_lookup(&mut self, database: DatabaseId, key: &[u8], notifies_miss: bool) {
         let is_there = self.is_there(database, key);
         self.note_departed();
-        if !is_there && tells_miss {
+        if !is_there && notifies_miss {
             self.notify(database, EventClasses::MISS, "keymiss", key);
         }
     }

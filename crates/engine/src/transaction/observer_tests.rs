@@ -8,7 +8,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_rdb::tap::payload;
 use coterie_store::effect::{Effect, StringEncoding};
 use coterie_store::keyspace::marks::Subscription;
-use coterie_store::partition::tap::{KeyEncoder, Outlet, Snapshot, Tally, Told};
+use coterie_store::partition::tap::{EncodedSoFar, KeyEncoder, Outlet, Snapshot, Tally};
 use coterie_store::{Entry, Kind, Partition, Walker, element_effect};
 use proptest::prelude::*;
 
@@ -154,9 +154,10 @@ fn sent(outlet: &Outlet) -> Vec<String> {
     let (cut, mut commands) = (outlet.cut().unwrap(), Vec::new());
     let mut rest = &cut.commands[..];
     while !rest.is_empty() {
-        rest = Told::split(rest, &mut commands).unwrap();
+        rest = EncodedSoFar::split(rest, &mut commands).unwrap();
     }
-    let line = |it: &Told<'_>| format!("sent {:?} {}", it.database, it.arguments.escape_ascii());
+    let line =
+        |it: &EncodedSoFar<'_>| format!("sent {:?} {}", it.database, it.arguments.escape_ascii());
     commands.iter().map(line).collect()
 }
 
@@ -214,7 +215,7 @@ impl Observed {
                 marked.extend(keys.map(|key| (database, key.to_vec())));
             }
         }
-        self.engine.tell_departed();
+        self.engine.notify_expired();
         seen.extend(
             self.notices
                 .try_iter()

@@ -342,9 +342,9 @@ impl Transaction<'_> {
         }
         if !self.wanted.is_nothing() || !self.notices.is_empty() {
             // Still locked, so that notices have the order of the changes.
-            self.tell_now();
+            self.send_notices();
             self.guards.clear();
-            self.engine.tell_departed();
+            self.engine.notify_expired();
         }
     }
 }

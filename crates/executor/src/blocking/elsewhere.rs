@@ -127,7 +127,7 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
         loop {
             let answer = tokio::select! {
                 biased;
-                end = ended(&absence, deadline) => return Some(parked.tell(end).await),
+                end = ended(&absence, deadline) => return Some(parked.reply_for(end).await),
                 answer = place.call(Verb::Await, None) => answer.ok(),
                 () = place.outdated() => None,
                 () = peer.lost() => return None,

@@ -145,7 +145,7 @@ impl Parked {
         self.rest();
         let absence = Absence::of(&self.node, self.origin.clone(), self.request());
         let end = timeout(RECONNECT_PAUSE, ended(&absence, deadline)).await;
-        Some(self.tell(end.ok()?).await)
+        Some(self.reply_for(end.ok()?).await)
     }
 
     async fn wait_at(&self, placed: Placed) -> Option<Vec<u8>> {
@@ -207,7 +207,7 @@ impl Parked {
     }
 
     /// Returns the reply for an end of waiting.
-    pub async fn tell(&self, end: End) -> Vec<u8> {
+    pub async fn reply_for(&self, end: End) -> Vec<u8> {
         match end {
             End::Served(mut out, mut outstanding) => {
                 if !outstanding.is_empty() {
@@ -258,7 +258,7 @@ impl Parked {
         // The client leaves its place before it waits for anything else.
         drop(queued);
         self.end_turn(awaited);
-        Some(self.tell(end).await)
+        Some(self.reply_for(end).await)
     }
 
     /// Ends a turn that a write waits for. The next clients are served first, so that it waits for them too.
@@ -305,7 +305,7 @@ impl Parked {
         match attempt {
             Attempt::Done => {
                 let outstanding = std::mem::take(&mut session.outstanding);
-                let reply = self.tell(End::Served(out, outstanding.into())).await;
+                let reply = self.reply_for(End::Served(out, outstanding.into())).await;
                 Err(self.unless_in_doubt(operation, Reply::new(reply)).await)
             }
             Attempt::Parked(waiting, timeout) => Ok(Placed::Here(waiting, timeout)),

@@ -99,7 +99,7 @@ impl Call<'_, '_> {
 
     /// Notifies of the deletion of a key that has lost its last element.
     pub fn notify_if_deleted(&mut self, key: &[u8]) {
-        if self.transaction.tells_events() && self.transaction.find(self.database, key).is_none() {
+        if self.transaction.wants_notices() && self.transaction.find(self.database, key).is_none() {
             self.notify(EventClasses::GENERIC, "del", key);
         }
     }
@@ -112,7 +112,7 @@ impl Call<'_, '_> {
         key: &[u8],
         was_there: bool,
     ) {
-        if !self.transaction.tells_events() {
+        if !self.transaction.wants_notices() {
             return;
         }
         if self.transaction.find(self.database, key).is_some() {

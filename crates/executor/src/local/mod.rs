@@ -342,7 +342,7 @@ fn run_locked(step: &mut Step<'_>, transaction: &mut Transaction<'_>) -> Result<
         && spec.flags.contains(Flags::READONLY)
         && handled.as_ref().err().is_none_or(is_reply)
     {
-        transaction.tell_now();
+        transaction.send_notices();
         track_read(tracking.as_deref(), spec, request);
     }
     handled.map(|()| Ran::Replied)

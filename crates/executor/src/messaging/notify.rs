@@ -72,9 +72,9 @@ impl Node {
 
     /// Invalidates the keys of a change that this replica has applied, if clients may have read them from it. Other
     /// clients are told by the leader, after the commit.
-    pub(crate) fn tell_replayed(&self, report: &Report) {
+    pub(crate) fn deliver_replayed(&self, report: &Report) {
         if self.engine.store().has_eventual_databases() {
-            self.tell(report);
+            self.deliver(report);
         } else if self.tracking.has_follower_reads() {
             self.invalidate(report);
         }
@@ -87,13 +87,13 @@ impl Node {
             self.tracking
                 .invalidate(&self.clients, report.client, changed_keys(report), &limit);
             if report.notices.contains(&Notice::Cleared) {
-                self.tell_cleared(&limit);
+                self.invalidate_all(&limit);
             }
         }
     }
 
     /// Sends out the notices of a committed change.
-    pub(crate) fn tell(&self, report: &Report) {
+    pub(crate) fn deliver(&self, report: &Report) {
         let config = self.config.load();
         let limit = config.client_output_buffer_limit.pubsub;
         let classes = config.notify_keyspace_events;
@@ -139,7 +139,7 @@ impl Node {
                 _ => continue,
             };
             for &(class, name) in events {
-                self.tell_everyone(classes, (class, name), (database, key), &limit);
+                self.publish_everywhere(classes, (class, name), (database, key), &limit);
                 if let Some(fields) = fields.filter(|_| class == EventClasses::HASH) {
                     self.send_subkeys(name.as_bytes(), (database, key), fields);
                 }
@@ -149,7 +149,7 @@ impl Node {
 
     /// Tells clients that cache keys that every key may have changed. In a cluster, one command clears the partitions
     /// one by one; clients are then told once, after a short delay.
-    pub(crate) fn tell_cleared(&self, limit: &OutputBufferLimit) {
+    pub(crate) fn invalidate_all(&self, limit: &OutputBufferLimit) {
         match self.others() {
             Some(_) => self.tracking.note_emptied(),
             None => self.tracking.clear(&self.clients, limit),
@@ -157,7 +157,7 @@ impl Node {
     }
 
     /// Ends that delay.
-    pub fn tell_emptied(&self) {
+    pub fn send_delayed_invalidation(&self) {
         let limit = self.config.load().client_output_buffer_limit.pubsub;
         self.tracking.clear_if_emptied(&self.clients, &limit);
     }
@@ -169,7 +169,7 @@ impl Node {
 
     /// Sends an `expired` event to subscribers in a cluster.
     fn send_expired(&self, (database, key): (DatabaseId, &[u8]), deadline: u64, is_repeated: bool) {
-        self.tell_expired(None, (database, key), deadline, is_repeated);
+        self.publish_expired(None, (database, key), deadline, is_repeated);
         self.note_sent_expiry((database, key), deadline);
         self.send_delivery(
             self.nodes_wanting_expiries(),
@@ -183,7 +183,7 @@ impl Node {
     }
 
     /// Publishes an `expired` event on this node, unless it has done so before.
-    pub(crate) fn tell_expired(
+    pub(crate) fn publish_expired(
         &self,
         sender: Option<NodeId>,
         (database, key): (DatabaseId, &[u8]),
@@ -198,12 +198,12 @@ impl Node {
             is_repeated,
         );
         if is_new {
-            self.tell_event(EventClasses::EXPIRED.to_wire(), b"expired", database, key);
+            self.publish_remote_event(EventClasses::EXPIRED.to_wire(), b"expired", database, key);
         }
     }
 
     /// Sends an event to subscribers on this node and on others.
-    fn tell_everyone(
+    fn publish_everywhere(
         &self,
         classes: EventClasses,
         (class, name): (EventClasses, &'static str),
@@ -299,7 +299,13 @@ impl Node {
     }
 
     /// Publishes an event that another node sent.
-    pub(crate) fn tell_event(&self, class: u16, name: &[u8], database: DatabaseId, key: &[u8]) {
+    pub(crate) fn publish_remote_event(
+        &self,
+        class: u16,
+        name: &[u8],
+        database: DatabaseId,
+        key: &[u8],
+    ) {
         let config = self.config.load();
         let limit = config.client_output_buffer_limit.pubsub;
         let classes = config.notify_keyspace_events;

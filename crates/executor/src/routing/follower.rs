@@ -227,7 +227,7 @@ fn any_is_due<'k>(
 ) -> bool {
     coterie_base::test_hooks::inject_bug!(ReadsByOwnClock, return false);
     let moment = transaction.moment();
-    let by_ms = index.horizon_ms.max(moment.now_ms);
+    let by_ms = index.expired_until_ms.max(moment.now_ms);
     keys.any(|key| transaction.is_due(moment.database, key, by_ms))
 }
 

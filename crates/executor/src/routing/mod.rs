@@ -149,7 +149,7 @@ fn route_in_cluster(
         return Ok(Routed::Later(Delay::EarlierReplies));
     }
     if !is_routed_by_keys(spec, request) {
-        return Ok(delay_without_keys(node, session, spec, request)
+        return Ok(delay_of_local_command(node, session, spec, request)
             .map_or(Routed::Here(None), Routed::Later));
     }
     if session.outstanding.woken.is_some() {
@@ -195,7 +195,7 @@ fn is_routed_by_keys(spec: &CommandSpec, request: Request<'_>) -> bool {
 
 /// Returns what a command that stays on this node must wait for, so that it disturbs no outstanding request.
 #[inline(always)]
-fn delay_without_keys(
+fn delay_of_local_command(
     node: &Node,
     session: &mut Session,
     spec: &CommandSpec,

@@ -91,8 +91,8 @@ impl<'n> WholeReplica<'n> {
     }
 
     /// Returns a time in Unix milliseconds. Only the leader may answer for a key that has expired by then (F3).
-    pub fn horizon_ms(&self) -> u64 {
-        self.index.horizon_ms
+    pub fn expired_until_ms(&self) -> u64 {
+        self.index.expired_until_ms
     }
 
     /// Ends the read, and returns whether all that it may have seen is committed (F2).

@@ -163,9 +163,9 @@ pub fn refused(
 }
 
 /// Command that executes a transaction in a cluster. Its arguments are a [`TransactionRequest`] and then all keys.
-pub const UNIT: &str = "coterie.unit";
+pub const TRANSACTION_COMMAND: &str = "coterie.unit";
 
-/// Returns whether a command is [`UNIT`], which carries a whole transaction.
+/// Returns whether a command is [`TRANSACTION_COMMAND`], which carries a whole transaction.
 pub(crate) fn is_transaction(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flags::INTERNAL) && matches!(spec.handler, Handler::Transaction(_))
 }
@@ -175,11 +175,11 @@ pub(crate) fn is_transaction_request(request: Request<'_>) -> bool {
     table::find(request).is_ok_and(|it| is_transaction(it.spec))
 }
 
-/// Returns the commands of the transaction in a [`UNIT`] request; `None` for any other request.
+/// Returns the commands of the transaction in a [`TRANSACTION_COMMAND`] request; `None` for any other request.
 pub fn commands_of_transaction(request: Request<'_>) -> Option<Vec<OwnedRequest>> {
     let encoded = request
         .get(1)
-        .filter(|_| request.name() == UNIT.as_bytes())?;
+        .filter(|_| request.name() == TRANSACTION_COMMAND.as_bytes())?;
     let transaction = TransactionRequest::decode(encoded).ok()?;
     Some(Vec::from_iter(
         transaction.requests.iter().map(|it| OwnedRequest::new(it)),
@@ -187,7 +187,7 @@ pub fn commands_of_transaction(request: Request<'_>) -> Option<Vec<OwnedRequest>
 }
 
 impl Session {
-    /// Returns a session for another attempt at a client's request, which may be the [`UNIT`] request that stands for its `EXEC`.
+    /// Returns a session for another attempt at a client's request, which may be the [`TRANSACTION_COMMAND`] request that stands for its `EXEC`.
     pub(crate) fn for_retry(origin: &Origin, request: Request<'_>) -> Session {
         let mut session = Session::for_part(origin.clone());
         session.origin.internal |= is_transaction_request(request);
@@ -214,7 +214,7 @@ pub(crate) fn encode_transaction(watched: &[Watched], commands: &[Queued]) -> Ow
         requests: requests.collect(),
     };
     let encoded = transaction.encode();
-    let mut words = vec![UNIT.as_bytes(), &encoded];
+    let mut words = vec![TRANSACTION_COMMAND.as_bytes(), &encoded];
     words.extend(transaction.watched.iter().map(|it| it.0));
     words.extend(
         commands

@@ -145,7 +145,7 @@ impl Cursor {
                 partition, copied, ..
             } => self.change(partition, |it| it.snapshot = Some(copied)),
             Item::SnapshotEnd { partition, .. } => self.change(partition, |it| it.snapshot = None),
-            Item::Merged {
+            Item::Eventual {
                 partition, mark, ..
             } => self.change(partition, |it| it.mark = mark),
         }

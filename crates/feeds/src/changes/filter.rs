@@ -142,7 +142,7 @@ impl Filter {
     }
 
     /// Adds values of eventually consistent databases, in a partition that is complete.
-    pub fn merged(&mut self, store: &Store, partition: PartitionId, mark: Mark, effects: &[u8]) {
+    pub fn eventual(&mut self, store: &Store, partition: PartitionId, mark: Mark, effects: &[u8]) {
         let section = Section {
             partition,
             previous: Position::ZERO,
@@ -153,7 +153,7 @@ impl Filter {
         };
         // These databases can't be swapped.
         let _ = self.select(store, &section, None);
-        let item = Item::Merged {
+        let item = Item::Eventual {
             partition,
             mark,
             effects: &self.kept,

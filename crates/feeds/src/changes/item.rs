@@ -10,7 +10,7 @@
 //! | 3 | `Reset` | position, mark, whether it keeps keys `u8` |
 //! | 4 | `Snapshot` | version `u64`, database `u16`, next database `u16` and place `u64`, whether it needs its reader `u8` |
 //! | 5 | `SnapshotEnd` | |
-//! | 6 | `Merged` | mark |
+//! | 6 | `Eventual` | mark |
 
 use bytes::Bytes;
 use coterie_consensus::Position;
@@ -23,7 +23,7 @@ const FURTHER_SECTION: u8 = 2;
 const RESET: u8 = 3;
 const SNAPSHOT: u8 = 4;
 const SNAPSHOT_END: u8 = 5;
-const MERGED: u8 = 6;
+const EVENTUAL: u8 = 6;
 
 /// Consecutive items of a subscription.
 #[derive(Clone, Default, Debug)]
@@ -67,7 +67,7 @@ pub enum Item<'a> {
         requests: &'a [u8],
     },
     /// Effects that replace keys of eventually consistent databases. They begin in database 0.
-    Merged {
+    Eventual {
         partition: PartitionId,
         mark: Mark,
         effects: &'a [u8],
@@ -178,11 +178,11 @@ impl Item<'_> {
                 partition,
                 requests,
             } => put(SNAPSHOT_END, partition, &[], requests, out),
-            Item::Merged {
+            Item::Eventual {
                 partition,
                 mark,
                 effects,
-            } => put(MERGED, partition, &[&bytes_of_mark(mark)], effects, out),
+            } => put(EVENTUAL, partition, &[&bytes_of_mark(mark)], effects, out),
         }
     }
 }
@@ -277,7 +277,7 @@ impl<'a> Items<'a> {
                 partition,
                 requests: self.effects()?,
             },
-            MERGED => Item::Merged {
+            EVENTUAL => Item::Eventual {
                 partition,
                 mark: self.mark()?,
                 effects: self.effects()?,
@@ -347,7 +347,7 @@ mod tests {
                 partition,
                 requests: &[],
             },
-            Item::Merged {
+            Item::Eventual {
                 partition,
                 mark: Mark::from_bits([12, 13, 14]),
                 effects,

@@ -72,7 +72,7 @@ impl Mirror {
                     effects,
                     ..
                 } => self.write(partition, database, effects),
-                Item::Merged {
+                Item::Eventual {
                     partition, effects, ..
                 } => self.write(partition, DatabaseId::DEFAULT, effects),
                 Item::Reset { .. } | Item::SnapshotEnd { .. } => {}

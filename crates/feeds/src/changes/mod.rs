@@ -5,12 +5,12 @@ mod backfill;
 mod client;
 mod cursor;
 mod error;
+mod eventual;
 mod fetcher;
 mod filter;
 #[cfg(test)]
 pub(crate) mod fuzzing;
 mod item;
-mod merged;
 mod message;
 #[cfg(feature = "testing")]
 pub mod mirror;
@@ -26,9 +26,9 @@ use coterie_executor::node::Node;
 pub use cursor::Copied;
 pub use cursor::{Cursor, Progress};
 pub use error::ChangesError;
+pub(crate) use eventual::Mark;
 pub use item::{Batch, Item};
 pub(crate) use item::{Items, Section};
-pub(crate) use merged::Mark;
 pub use scope::{Keys, Scope};
 pub use source::register;
 pub use start::Start;

@@ -279,7 +279,7 @@ impl Replication {
             let own = routes.policy(item.database).durability;
             synced |= own.unwrap_or(durability) == Durability::Always;
             let partition = store.lock_eventual(item.partition);
-            if !partition.merged().contains(item.database) {
+            if !partition.eventual_databases().contains(item.database) {
                 // It is linearizable here by now.
                 return Err(wire::Malformed);
             }

@@ -38,7 +38,7 @@ impl Replication {
         };
         let (replica, has_eventual) = (
             guard.replica().cloned().unwrap_or_default(),
-            !guard.merged().is_empty(),
+            !guard.eventual_databases().is_empty(),
         );
         drop(guard);
         // After a restart, a replica is in sync with the term that it knew, however much has happened since.

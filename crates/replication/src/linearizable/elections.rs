@@ -191,7 +191,7 @@ fn behind(answers: &[(NodeSet, Claim)]) -> Vec<LogOffset> {
 impl Peer {
     /// Queues a call about leaders at once, if there is a link. The future returns `None` if the call fails.
     pub(crate) fn ask(&self, ask: &Ask) -> Option<impl Future<Output = Option<Answer>> + use<>> {
-        let answer = self.link()?.call(Service::Order, &encode(ask));
+        let answer = self.link()?.call(Service::Consensus, &encode(ask));
         Some(async move { postcard::from_bytes(&answer.await.ok()?).ok() })
     }
 }
@@ -298,7 +298,7 @@ impl Replication {
             let ask = Ask::Lead {
                 partitions: vacancies(&partitions),
             };
-            self.tell(node, &ask);
+            self.send_to(node, &ask);
         }
         if terms.len() == routes.topology.placements.len()
             && (group.is_some() || routes.wants_group())
@@ -401,12 +401,12 @@ impl Replication {
         }
     }
 
-    pub(crate) fn tell_all(self: &Arc<Self>, ask: &Ask) {
-        self.tell(NodeSet::MAX & !OWN, ask);
+    pub(crate) fn broadcast(self: &Arc<Self>, ask: &Ask) {
+        self.send_to(NodeSet::MAX & !OWN, ask);
     }
 
     /// Sends something to nodes that needs no answer.
-    pub(crate) fn tell(self: &Arc<Self>, nodes: NodeSet, ask: &Ask) {
+    pub(crate) fn send_to(self: &Arc<Self>, nodes: NodeSet, ask: &Ask) {
         for peer in self.peers.all().iter() {
             if peer.bit() & nodes != 0
                 && let Some(answer) = peer.ask(ask)

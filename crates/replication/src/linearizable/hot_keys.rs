@@ -60,7 +60,7 @@ impl Replication {
                 }
             }
             let link = peer.link().filter(|it| body.len() > 1 && it.is_up());
-            answers.extend(link.map(|it| it.call_in_background(Service::Order, &body)));
+            answers.extend(link.map(|it| it.call_in_background(Service::Consensus, &body)));
         }
         answers
     }

@@ -247,7 +247,7 @@ impl Leaders {
         self.leadership(partition)
             .is_ready
             .store(true, Ordering::Release);
-        self.tell(partition);
+        self.notify_change(partition);
     }
 
     /// Returns whether this node leads a partition, whether or not it may answer for it.
@@ -263,7 +263,7 @@ impl Leaders {
         self.leadership(partition)
             .is_ready
             .store(false, Ordering::Release);
-        self.tell(partition);
+        self.notify_change(partition);
     }
 
     pub(crate) fn is_releasing(&self, partition: PartitionId) -> bool {
@@ -289,7 +289,7 @@ impl Leaders {
     pub(crate) fn agreed(&self, partition: PartitionId, epoch: Epoch) {
         let agreed = &self.place(partition).agreed;
         agreed.fetch_max(epoch.0, Ordering::AcqRel);
-        self.tell(partition);
+        self.notify_change(partition);
     }
 
     /// Returns whether the replicas of an epoch, or a later one, have committed the start of a term.
@@ -302,7 +302,7 @@ impl Leaders {
         let leadership = self.leadership(partition);
         leadership.is_ready.store(false, Ordering::Release);
         leadership.leads.store(false, Ordering::Release);
-        self.tell(partition);
+        self.notify_change(partition);
     }
 
     /// The leader of a partition claims it, or there may be a new one soon.
@@ -398,7 +398,7 @@ impl Leaders {
         settled.push_front((term, end));
         settled.truncate(SETTLED_MAX);
         drop(settled);
-        self.tell(partition);
+        self.notify_change(partition);
     }
 
     /// Returns whether acknowledgements of a change are known to count: its term goes on, or ended after its commit.
@@ -416,11 +416,11 @@ impl Leaders {
     }
 
     /// Waits until a partition's leadership may have changed, but not for longer than a limit.
-    pub async fn news_of(&self, partition: PartitionId, limit: Duration) {
+    pub async fn wait_for_change(&self, partition: PartitionId, limit: Duration) {
         let _ = tokio::time::timeout(limit, self.place(partition).changed.notified()).await;
     }
 
-    fn tell(&self, partition: PartitionId) {
+    fn notify_change(&self, partition: PartitionId) {
         self.place(partition).changed.notify_waiters();
         self.changed.send_modify(|count| *count += 1);
     }

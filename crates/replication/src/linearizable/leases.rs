@@ -97,7 +97,7 @@ pub async fn renew(replication: Arc<Replication>) {
             told.clear();
             told_at = Instant::now();
         }
-        replication.tell_others(&mut told, health, report);
+        replication.send_heartbeats(&mut told, health, report);
         let leads = replication.linearizable.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
         if is_wanted || is_news || stays_busy {
@@ -165,7 +165,12 @@ impl Replication {
     }
 
     /// Sends a heartbeat to each other node, unless it has been `told` on its present connection.
-    fn tell_others(&self, told: &mut BTreeMap<usize, u64>, health: Health, report: TopologyReport) {
+    fn send_heartbeats(
+        &self,
+        told: &mut BTreeMap<usize, u64>,
+        health: Health,
+        report: TopologyReport,
+    ) {
         let neighbors = self.neighbors();
         for peer in self
             .peers
@@ -179,7 +184,7 @@ impl Replication {
             {
                 let message = self.renewal(now_ns(), health, report, true);
                 if link
-                    .send_in_background(Service::Order, &message[LEASE.len()..])
+                    .send_in_background(Service::Consensus, &message[LEASE.len()..])
                     .is_ok()
                 {
                     told.insert(peer.index, link.connects());
@@ -198,7 +203,7 @@ impl Replication {
             .filter_map(|peer| peer.link())
         {
             // A link that comes up again makes this node busy.
-            let _ = link.send_in_background(Service::Order, &message[LEASE.len()..]);
+            let _ = link.send_in_background(Service::Consensus, &message[LEASE.len()..]);
         }
     }
 
@@ -216,7 +221,7 @@ impl Replication {
                 && let Some(link) = peer.link()
             {
                 // The answer comes as a push.
-                let _ = link.send_in_background(Service::Order, &message[LEASE.len()..]);
+                let _ = link.send_in_background(Service::Consensus, &message[LEASE.len()..]);
             }
         }
     }
@@ -256,7 +261,7 @@ impl Replication {
                         .expect("a vector takes everything");
                 // If it is lost, the lease is asked for again.
                 match link {
-                    Some(link) => drop(link.push(Service::Order, &message[LEASE.len()..])),
+                    Some(link) => drop(link.push(Service::Consensus, &message[LEASE.len()..])),
                     None => drop(self.transport.send_datagram(from, &message)),
                 }
             }

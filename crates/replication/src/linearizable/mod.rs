@@ -311,12 +311,17 @@ impl Replication {
     }
 
     /// Handles a frame about linearizable partitions from a node that connected to this one.
-    pub(crate) fn received_order(self: &Arc<Self>, from: &Arc<Inbound>, call: CallId, body: &[u8]) {
+    pub(crate) fn received_consensus_call(
+        self: &Arc<Self>,
+        from: &Arc<Inbound>,
+        call: CallId,
+        body: &[u8],
+    ) {
         if let [resync::wire::QUESTION, question @ ..] = body {
             return resync::answer(self.engine.clone(), from.clone(), call, question);
         }
         match postcard::from_bytes(body) {
-            Ok(ask) => self.answer_order(from, call, ask),
+            Ok(ask) => self.answer_consensus_call(from, call, ask),
             Err(error) => {
                 tracing::warn!(peer = %from.node(), %error, "malformed leadership request");
                 from.close();

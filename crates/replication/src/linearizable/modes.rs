@@ -40,7 +40,7 @@ const POSTPONED_FOR: Duration = Duration::from_secs(5);
 struct Due {
     partition: PartitionId,
     term: Term,
-    merged: Databases,
+    eventual_databases: Databases,
 }
 
 /// Has databases change over as long as the process lives.
@@ -70,7 +70,7 @@ pub async fn run(replication: Arc<Replication>) {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         if tick.is_multiple_of(TELL_TICKS) && replication.engine.store().has_eventual_databases() {
-            replication.tell_closed().await;
+            replication.resend_closed().await;
         }
     }
 }
@@ -110,11 +110,11 @@ impl Replication {
     fn due(&self) -> Vec<Due> {
         let routes = self.routes();
         let all = Databases::first(self.engine.store().databases());
-        let merged: Databases = all
+        let eventual_databases: Databases = all
             .iter()
             .filter(|id| routes.policy(*id).merges())
             .collect();
-        if merged.is_empty() && !self.engine.store().has_eventual_databases() {
+        if eventual_databases.is_empty() && !self.engine.store().has_eventual_databases() {
             return Vec::new();
         }
         let leaders = &self.linearizable.leaders;
@@ -122,7 +122,7 @@ impl Replication {
         let due = led.map(|(partition, _)| Due {
             partition,
             term: leaders.term(partition),
-            merged: merged.clone(),
+            eventual_databases: eventual_databases.clone(),
         });
         due.filter(|due| !self.has_changed_over(due)).collect()
     }
@@ -130,7 +130,7 @@ impl Replication {
     /// Returns whether the right databases are eventually consistent, and all take writes.
     fn has_changed_over(&self, due: &Due) -> bool {
         let (now, closed) = self.engine.modes_in(due.partition);
-        now == due.merged && closed.is_empty()
+        now == due.eventual_databases && closed.is_empty()
     }
 
     /// Returns the changes that open closed databases or, in partitions that have none, make more databases eventually
@@ -138,15 +138,18 @@ impl Replication {
     fn steps_to_eventual(&self, all: &[Due], may_begin: bool) -> Vec<Due> {
         let step = |due: &Due| {
             let (now, closed) = self.engine.modes_in(due.partition);
-            let beginning = due.merged.without(&now);
-            let merged = if !closed.is_empty() {
+            let beginning = due.eventual_databases.without(&now);
+            let eventual_databases = if !closed.is_empty() {
                 now
             } else if may_begin && !beginning.is_empty() {
                 now.iter().chain(beginning.iter()).collect()
             } else {
                 return None;
             };
-            Some(Due { merged, ..*due })
+            Some(Due {
+                eventual_databases,
+                ..*due
+            })
         };
         all.iter().filter_map(step).collect()
     }
@@ -156,15 +159,15 @@ impl Replication {
         let (routes, mut steps) = (self.routes(), BTreeMap::<_, Vec<_>>::new());
         for due in all {
             let (now, closed) = self.engine.modes_in(due.partition);
-            let ending = now.without(&due.merged);
+            let ending = now.without(&due.eventual_databases);
             // Closing others would open a database that has become eventually consistent, before a majority knows of that.
             if closed.is_empty() && !ending.is_empty() {
                 let holders = routes.route(due.partition).all_holders();
-                let merged = now.without(&ending);
-                steps
-                    .entry(holders)
-                    .or_default()
-                    .push(Due { merged, ..*due });
+                let eventual_databases = now.without(&ending);
+                steps.entry(holders).or_default().push(Due {
+                    eventual_databases,
+                    ..*due
+                });
             }
         }
         steps
@@ -174,7 +177,7 @@ impl Replication {
     async fn may_become_eventual(&self, all: &[Due]) -> bool {
         let begins = |due: &&Due| {
             let (now, _) = self.engine.modes_in(due.partition);
-            !due.merged.without(&now).is_empty()
+            !due.eventual_databases.without(&now).is_empty()
         };
         let Some(due) = all.iter().find(begins) else {
             return true;
@@ -183,15 +186,15 @@ impl Replication {
             tracing::warn!("databases remain linearizable until the write-ahead log has room");
             return false;
         }
-        self.fits_memory(&due.merged).await
+        self.fits_memory(&due.eventual_databases).await
     }
 
     /// Returns whether the collections of databases that are to become eventually consistent can be brought into memory, where
     /// they have to stay.
-    async fn fits_memory(&self, merged: &Databases) -> bool {
+    async fn fits_memory(&self, eventual_databases: &Databases) -> bool {
         if self.engine.store().may_have_unmergeable() {
-            let (engine, merged) = (self.engine.clone(), merged.clone());
-            if let Some(key) = offload(move || engine.unmergeable_key(&merged)).await {
+            let (engine, eventual_databases) = (self.engine.clone(), eventual_databases.clone());
+            if let Some(key) = offload(move || engine.unmergeable_key(&eventual_databases)).await {
                 let key = key[..key.len().min(128)].escape_ascii();
                 tracing::warn!(%key, "databases remain linearizable: a value is too large to be merged");
                 return false;
@@ -200,12 +203,12 @@ impl Replication {
         if !self.engine.store().may_have_stubs() {
             return true;
         }
-        let (engine, merged) = (self.engine.clone(), merged.clone());
+        let (engine, eventual_databases) = (self.engine.clone(), eventual_databases.clone());
         let (bytes, is_damaged) = offload(move || {
             let all = engine
                 .store()
                 .ids()
-                .map(|id| engine.cold_collections(id, &merged));
+                .map(|id| engine.cold_collections(id, &eventual_databases));
             all.fold((0, false), |(bytes, is_damaged), it| {
                 (bytes + it.bytes, is_damaged || it.is_damaged)
             })
@@ -232,13 +235,13 @@ impl Replication {
         let changed = offload(move || {
             let engine = &replication.engine;
             let change = |due: Due| {
-                if engine.modes_in(due.partition).0 == due.merged {
+                if engine.modes_in(due.partition).0 == due.eventual_databases {
                     // It waits for a majority.
                     return Some((due, engine.log().appended()));
                 }
-                let merged = due.merged.clone();
-                let end = engine.change_over(due.partition, due.term, merged)?;
-                tracing::debug!(partition = %due.partition, merged = ?due.merged, "switching the consistency mode of databases");
+                let eventual_databases = due.eventual_databases.clone();
+                let end = engine.change_over(due.partition, due.term, eventual_databases)?;
+                tracing::debug!(partition = %due.partition, eventual_databases = ?due.eventual_databases, "switching the consistency mode of databases");
                 Some((due, end))
             };
             all.into_iter().filter_map(change).collect::<Vec<_>>()
@@ -255,7 +258,10 @@ impl Replication {
             let barrier = self.commit_of(due.partition, end);
             // If it is not committed yet, this is tried again.
             if self.waiters.wait(&barrier, deadline).await.is_ok()
-                && (self.engine.change_over(due.partition, due.term, due.merged)).is_some()
+                && (self
+                    .engine
+                    .change_over(due.partition, due.term, due.eventual_databases))
+                .is_some()
             {
                 opened.extend(closed.iter().map(|database| database.0));
                 partitions += 1;
@@ -280,7 +286,7 @@ impl Replication {
         if is_ready {
             let closing = all.iter().map(|due| {
                 let (now, _) = self.engine.modes_in(due.partition);
-                (due, now.without(&due.merged))
+                (due, now.without(&due.eventual_databases))
             });
             let closing: Vec<_> = closing.collect();
             let closed = async {
@@ -296,7 +302,7 @@ impl Replication {
             self.change_over(all.clone()).await;
         }
         // Where the switch has not happened, the databases take writes again until the next attempt.
-        let is_left = |due: &&Due| self.engine.modes_in(due.partition).0 != due.merged;
+        let is_left = |due: &&Due| self.engine.modes_in(due.partition).0 != due.eventual_databases;
         let left = all.iter().filter(is_left);
         let open: Vec<_> = left.map(|due| (due, Databases::default())).collect();
         if open.is_empty() {
@@ -320,7 +326,7 @@ impl Replication {
     }
 
     /// Tells replicas again which databases take writes: they may have missed that some were opened.
-    async fn tell_closed(self: &Arc<Self>) {
+    async fn resend_closed(self: &Arc<Self>) {
         let routes = self.routes();
         let mut by_holders = BTreeMap::<NodeSet, Vec<Due>>::new();
         for (partition, route) in routes.partitions() {
@@ -330,7 +336,7 @@ impl Replication {
                 let due = Due {
                     partition,
                     term: self.linearizable.leaders.term(partition),
-                    merged: Databases::default(),
+                    eventual_databases: Databases::default(),
                 };
                 by_holders.entry(route.all_holders()).or_default().push(due);
             }
@@ -344,7 +350,7 @@ impl Replication {
                     && let Some(link) = peer.link()
                 {
                     let body = encode(&closing(routes.epoch, &open));
-                    drop(link.call_in_background(Service::Order, &body));
+                    drop(link.call_in_background(Service::Consensus, &body));
                 }
             }
         }

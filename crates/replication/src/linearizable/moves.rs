@@ -106,7 +106,7 @@ impl Replication {
 
     /// Gives partitions up whose replicas have changed, or that another replica is to lead.
     pub(crate) async fn hand_over(self: &Arc<Self>) {
-        self.tell_of_epoch();
+        self.announce_leadership_in_new_epoch();
         let is_unable = self.peers.own().health().fitness == Fitness::Unable;
         let lacks_space = self.linearizable.symptoms.lacks_space();
         let routes = self.routes();
@@ -268,7 +268,7 @@ impl Replication {
         }
         if !next.is_empty() {
             let partitions = vacancies(&next);
-            self.tell(to, &Ask::Lead { partitions });
+            self.send_to(to, &Ask::Lead { partitions });
             self.report_handover(to, &next);
         }
     }

@@ -49,7 +49,7 @@ impl OutOfSync {
         let mut replicas = std::mem::replace(&mut self.replicas, out_of_sync.collect());
         replicas.retain(|replica| self.replicas.binary_search(replica).is_ok());
         if !replicas.is_empty() {
-            replication.tell_all(&Ask::OutOfSync { replicas });
+            replication.broadcast(&Ask::OutOfSync { replicas });
         }
     }
 }

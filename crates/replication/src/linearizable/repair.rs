@@ -178,7 +178,7 @@ impl Replication {
 }
 
 async fn fetch(link: &Link, request: &[u8]) -> Option<(Position, bool, Bytes)> {
-    let answer = timeout(PATIENCE, link.call(Service::Order, request))
+    let answer = timeout(PATIENCE, link.call(Service::Consensus, request))
         .await
         .ok()?
         .ok()?;

@@ -127,7 +127,7 @@ impl Replication {
         let terms = std::mem::take(&mut *unannounced.lock());
         if !terms.is_empty() {
             self.linearizable.leases.wanted.notify_one();
-            self.tell_all(&Ask::Leading { terms });
+            self.broadcast(&Ask::Leading { terms });
         }
         self.report_successions();
     }
@@ -151,14 +151,14 @@ impl Replication {
     }
 
     /// Tells a peer that has connected what this node leads.
-    pub(crate) fn tell_leading(self: &Arc<Self>, peer: &Peer) {
-        self.tell(peer.bit(), &self.all_leading());
+    pub(crate) fn announce_leadership_to(self: &Arc<Self>, peer: &Peer) {
+        self.send_to(peer.bit(), &self.all_leading());
     }
 
     /// Tells all others what this node leads, if the replica sets have changed.
-    pub(crate) fn tell_of_epoch(self: &Arc<Self>) {
+    pub(crate) fn announce_leadership_in_new_epoch(self: &Arc<Self>) {
         if self.linearizable.elections.is_new(self.routes().epoch) {
-            self.tell_all(&self.all_leading());
+            self.broadcast(&self.all_leading());
         }
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use crate::Replication;
 use crate::linearizable::hot_keys::keys_of;
 
-/// First byte of a message. No other call of `Service::Order` has it.
+/// First byte of a message. No other call of `Service::Consensus` has it.
 pub(crate) const USED_KEYS: u8 = 0x67;
 /// How long uses are collected.
 const REPORT_AFTER: Duration = Duration::from_millis(50);
@@ -78,7 +78,7 @@ impl Replication {
         let answers = messages.into_iter().filter_map(|(leader, message)| {
             let link = self.peer_of(leader)?.link()?;
             link.is_up()
-                .then(|| link.call_in_background(Service::Order, &message))
+                .then(|| link.call_in_background(Service::Consensus, &message))
         });
         let answers = Vec::from_iter(answers);
         async move { drop(join_all(answers).await) }

@@ -129,7 +129,12 @@ impl Replication {
     }
 
     /// Answers a call. Its effects take place at once, so that calls of one node keep their order.
-    pub(crate) fn answer_order(self: &Arc<Self>, from: &Arc<Inbound>, call: CallId, ask: Ask) {
+    pub(crate) fn answer_consensus_call(
+        self: &Arc<Self>,
+        from: &Arc<Inbound>,
+        call: CallId,
+        ask: Ask,
+    ) {
         let asker = self
             .routes()
             .topology

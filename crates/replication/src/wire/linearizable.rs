@@ -1,6 +1,6 @@
 //! Messages between nodes about linearizable partitions. No I/O.
 //!
-//! Calls (`Service::Order`) are in postcard's encoding. The stream (`Service::Changes`) consists of batches; its integers are
+//! Calls (`Service::Consensus`) are in postcard's encoding. The stream (`Service::Changes`) consists of batches; its integers are
 //! little-endian:
 //!
 //! | part | content |

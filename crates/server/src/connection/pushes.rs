@@ -274,7 +274,7 @@ impl<S: Stream> Connection<S> {
             }
             node.fence(Fence::Sent, senders).await;
             node.check_leaders();
-            node.tell_emptied();
+            node.send_delayed_invalidation();
         }
         self.collect_reads();
     }

@@ -44,7 +44,7 @@ impl LateTasks {
         let told = known.unwrap_or_else(|| {
             let told = Arc::new(from);
             self.told = Arc::downgrade(&told);
-            strand::spawn(tell(
+            strand::spawn(send_notices(
                 self.told.clone(),
                 self.node.clone(),
                 self.room.clone(),
@@ -96,7 +96,7 @@ pub(super) async fn relay_notices<T>(
 
 /// Tells while there are long commands, key locks, back pressure or a pause, and for the time limit of their replies.
 /// A disk that hangs is not waited for.
-async fn tell(connection: Weak<Arc<Inbound>>, node: Arc<Node>, room: Arc<Semaphore>) {
+async fn send_notices(connection: Weak<Arc<Inbound>>, node: Arc<Node>, room: Arc<Semaphore>) {
     let mut until = Instant::now();
     while let Some(connection) = connection.upgrade().filter(|it| it.is_open()) {
         // Without room, the message that releases a lock may be held up too, and has to time out.

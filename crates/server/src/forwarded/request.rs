@@ -298,7 +298,7 @@ impl Retry for Forwarded {
         }
         let is_transaction = self.may_take_long();
         let _permit = match thread {
-            _ if is_transaction => Some(node.long_commands.unit_thread().await),
+            _ if is_transaction => Some(node.long_commands.transaction_thread().await),
             Thread::Offloaded(_) => Some(node.long_commands.thread().await),
             Thread::Current => None,
         };

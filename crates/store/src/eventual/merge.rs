@@ -194,7 +194,7 @@ impl Partition {
             Effect::Operation { .. } => return Merged::Known,
             _ => effect.key().unwrap_or_default(),
         };
-        self.tell_whole(database, key);
+        self.propagate_key(database, key);
         self.make_keyspace(database);
         self.change_beside(database, |_| ());
         if let Effect::Put {
@@ -401,7 +401,7 @@ impl Partition {
     }
 
     fn merge_clear(&mut self, database: DatabaseId, stamp: Stamp, latest: Version) -> Merged {
-        self.tell_all(database);
+        self.propagate_database(database);
         let Some(merge_state) = &mut self.merge_state else {
             return Merged::Known;
         };

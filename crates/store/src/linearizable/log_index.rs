@@ -16,7 +16,7 @@ pub const ANCHOR_SPACING_BYTES: u32 = 16 << 20;
 const FORMER_MAX: usize = 16;
 /// Flags of an encoded anchor.
 const FORMER: u8 = 2;
-const MERGED: u8 = 4;
+const EVENTUAL: u8 = 4;
 const FIRST_OF_FORMER: u8 = 8;
 
 /// A point from which a partition's history can be read.
@@ -40,7 +40,7 @@ pub struct LogIndex {
     /// The indexes up to each move away or full resynchronization, oldest first. Each may end in abandoned changes.
     former: Vec<LogIndex>,
     /// The index of the eventually consistent databases, in which their latest version stands for a position.
-    merged: Option<Box<LogIndex>>,
+    eventual: Option<Box<LogIndex>>,
 }
 
 impl LogIndex {
@@ -107,7 +107,7 @@ impl LogIndex {
         self.anchors.drain(..removed);
         self.former
             .iter_mut()
-            .chain(self.merged.as_deref_mut())
+            .chain(self.eventual.as_deref_mut())
             .for_each(|it| it.remove_before(oldest));
         self.former.retain(|it| !it.anchors.is_empty());
     }
@@ -139,17 +139,17 @@ impl LogIndex {
             .iter()
             .flat_map(|it| it.anchors.iter().enumerate())
             .map(|(at, it)| (it, if at == 0 { FIRST_OF_FORMER } else { FORMER }));
-        let merged = self
-            .merged
+        let eventual = self
+            .eventual
             .iter()
             .flat_map(|it| &it.anchors)
-            .map(|it| (it, MERGED));
+            .map(|it| (it, EVENTUAL));
         for (anchor, flags) in self
             .anchors
             .iter()
             .map(|it| (it, 0))
             .chain(former)
-            .chain(merged)
+            .chain(eventual)
         {
             let (term, end) = anchor.position.to_bits();
             let numbers = [term, end, anchor.version.to_bits(), anchor.offset.to_u64()];
@@ -174,7 +174,7 @@ impl LogIndex {
             }
             let anchors = match flags & !1 {
                 FIRST_OF_FORMER | FORMER => &mut index.former.last_mut()?.anchors,
-                MERGED => &mut index.merged.get_or_insert_default().anchors,
+                EVENTUAL => &mut index.eventual.get_or_insert_default().anchors,
                 _ => &mut index.anchors,
             };
             anchors.push(Anchor {
@@ -202,7 +202,7 @@ fn position_of(version: Version) -> Position {
 
 impl PartitionGuard<'_> {
     /// Notes the latest version of the eventually consistent databases when the log ends at an offset.
-    pub fn index_merged(&mut self, offset: LogOffset) {
+    pub fn index_eventual(&mut self, offset: LogOffset) {
         let eventual = self
             .subpartitions
             .has_second()
@@ -216,7 +216,7 @@ impl PartitionGuard<'_> {
         }
         let version = eventual.map_or(Version::ZERO, |it| it.version());
         if let Some(index) = self.log_index() {
-            index.merged.get_or_insert_default().add(Anchor {
+            index.eventual.get_or_insert_default().add(Anchor {
                 position: position_of(version),
                 version,
                 offset,
@@ -226,10 +226,10 @@ impl PartitionGuard<'_> {
     }
 
     /// Returns an offset after which the log has all eventually consistent changes with higher versions than this one.
-    pub fn merged_after(&mut self, version: Version) -> Option<LogOffset> {
+    pub fn eventual_changes_after(&mut self, version: Version) -> Option<LogOffset> {
         let (anchor, _) = self
             .log_index()?
-            .merged
+            .eventual
             .as_ref()?
             .find(position_of(version))?;
         Some(anchor.offset)

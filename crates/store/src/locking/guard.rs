@@ -83,8 +83,8 @@ impl PartitionGuard<'_> {
     }
 
     /// Returns the eventually consistent databases.
-    pub fn merged(&self) -> &Databases {
-        self.subpartitions.merged()
+    pub fn eventual_databases(&self) -> &Databases {
+        self.subpartitions.eventual_databases()
     }
 
     /// Returns those of them that take no more writes, since they are about to become linearizable.
@@ -105,9 +105,9 @@ impl PartitionGuard<'_> {
     }
 
     /// Drops what is left of databases that are no longer eventually consistent: a restart replays their earlier records.
-    pub fn drop_unmerged(&mut self) {
+    pub fn drop_stale_eventual_keys(&mut self) {
         self.mode = ConsistencyMode::Linearizable;
-        self.subpartitions.drop_unmerged();
+        self.subpartitions.drop_stale_eventual_keys();
     }
 
     /// Sets which databases take no more writes.
@@ -126,28 +126,28 @@ impl PartitionGuard<'_> {
 
     /// Makes all databases eventually consistent, if the partition was written by a version that implied this mode without
     /// recording it.
-    pub fn merge_all_if_untold(&mut self) {
+    pub fn assume_eventual_if_unrecorded(&mut self) {
         let shown = self.mode;
         self.mode = ConsistencyMode::Linearizable;
-        if !self.is_linearizable_replica() && self.merged().is_empty() {
+        if !self.is_linearizable_replica() && self.eventual_databases().is_empty() {
             self.change_over(Databases::first(self.databases), Carry::AsWritten);
         }
         self.show(shown);
     }
 
     /// Makes all databases linearizable, if the partition was written by such a version, on a node that has left its cluster.
-    pub fn merge_none_if_untold(&mut self) {
+    pub fn assume_linearizable_if_unrecorded(&mut self) {
         self.mode = ConsistencyMode::Linearizable;
-        if !self.is_linearizable_replica() && !self.merged().is_empty() {
+        if !self.is_linearizable_replica() && !self.eventual_databases().is_empty() {
             self.change_over(Databases::default(), Carry::AsWritten);
         }
     }
 
     /// Makes exactly these databases eventually consistent. Shows the linearizable subpartition.
-    pub fn change_over(&mut self, merged: Databases, carry: Carry) {
+    pub fn change_over(&mut self, eventual_databases: Databases, carry: Carry) {
         self.mode = ConsistencyMode::Linearizable;
         self.subpartitions
-            .change_over(merged, carry, &self.counts.eventual);
+            .change_over(eventual_databases, carry, &self.counts.eventual);
     }
 }
 

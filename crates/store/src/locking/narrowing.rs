@@ -45,7 +45,11 @@ impl Store {
     /// may log changes: this one if it `writes`, or else the rest. For Redis replicas, nothing is narrowed.
     pub fn narrow<'a>(&'a self, guard: &mut PartitionGuard<'a>, keys: &[&[u8]], writes: bool) {
         debug_assert!(guard.subpartitions.part == Part::Whole);
-        if keys.is_empty() || !guard.is_led() || guard.is_tapped() || !guard.merged().is_empty() {
+        if keys.is_empty()
+            || !guard.is_led()
+            || guard.is_tapped()
+            || !guard.eventual_databases().is_empty()
+        {
             return;
         }
         // Only one of the parts would know the key locks, or the seal.

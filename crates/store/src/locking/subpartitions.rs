@@ -17,7 +17,7 @@ pub(crate) struct Subpartitions {
     linearizable: Partition,
     eventual: Option<Box<Partition>>,
     /// The eventually consistent databases.
-    merged: Databases,
+    eventual_databases: Databases,
     /// Those of them that are about to change over, or have just done so, and take no writes. That is over when a later term
     /// than this one begins.
     closed: (Term, Databases),
@@ -30,14 +30,14 @@ impl Subpartitions {
         Subpartitions {
             linearizable: Partition::new(id, seed),
             eventual: None,
-            merged: Databases::default(),
+            eventual_databases: Databases::default(),
             closed: Default::default(),
             part: Part::Whole,
         }
     }
 
     pub fn mode_of(&self, database: DatabaseId) -> ConsistencyMode {
-        match self.merged.contains(database) {
+        match self.eventual_databases.contains(database) {
             true => ConsistencyMode::Eventual,
             false => ConsistencyMode::Linearizable,
         }
@@ -86,8 +86,8 @@ impl Subpartitions {
         std::iter::once(&mut self.linearizable).chain(self.eventual.as_deref_mut())
     }
 
-    pub fn merged(&self) -> &Databases {
-        &self.merged
+    pub fn eventual_databases(&self) -> &Databases {
+        &self.eventual_databases
     }
 
     pub fn closed(&self) -> Databases {
@@ -118,7 +118,7 @@ impl Subpartitions {
     }
 
     /// Drops what is left in the eventually consistent subpartition of databases that are not in it.
-    pub fn drop_unmerged(&mut self) {
+    pub fn drop_stale_eventual_keys(&mut self) {
         let Some(eventual) = self
             .eventual
             .as_mut()
@@ -127,7 +127,7 @@ impl Subpartitions {
             return;
         };
         for database in eventual.databases() {
-            if !self.merged.contains(database) {
+            if !self.eventual_databases.contains(database) {
                 eventual.drop_known(database);
             }
         }
@@ -135,15 +135,20 @@ impl Subpartitions {
     }
 
     /// Makes exactly these databases eventually consistent.
-    pub fn change_over(&mut self, merged: Databases, carry: Carry, count: &AtomicUsize) {
-        let before = std::mem::replace(&mut self.merged, merged);
+    pub fn change_over(
+        &mut self,
+        eventual_databases: Databases,
+        carry: Carry,
+        count: &AtomicUsize,
+    ) {
+        let before = std::mem::replace(&mut self.eventual_databases, eventual_databases);
         self.closed = Default::default();
-        match (before.is_empty(), self.merged.is_empty()) {
+        match (before.is_empty(), self.eventual_databases.is_empty()) {
             (true, false) => _ = count.fetch_add(1, Ordering::AcqRel),
             (false, true) => _ = count.fetch_sub(1, Ordering::AcqRel),
             _ => {}
         }
-        if self.merged == before {
+        if self.eventual_databases == before {
             return;
         }
         self.all_mut().for_each(Partition::break_tap);
@@ -151,7 +156,7 @@ impl Subpartitions {
         let Some(eventual) = &mut self.eventual else {
             return;
         };
-        for database in self.merged.without(&before).iter() {
+        for database in self.eventual_databases.without(&before).iter() {
             if let Carry::As(..) = carry {
                 // The leader may have removed them. Here their deadlines would apply to later increments.
                 let time_ms = self.linearizable.expiry_time();
@@ -174,7 +179,7 @@ impl Subpartitions {
                 }
             }
         }
-        for database in before.without(&self.merged).iter() {
+        for database in before.without(&self.eventual_databases).iter() {
             let (version, time_ms) = match carry {
                 Carry::As(version, time_ms) => (version, Some(time_ms)),
                 Carry::Nothing(version) => (version, None),
@@ -187,7 +192,7 @@ impl Subpartitions {
             }
         }
         self.linearizable.garbage.append(&mut eventual.garbage);
-        if carry == Carry::AsWritten && self.merged.is_empty() {
+        if carry == Carry::AsWritten && self.eventual_databases.is_empty() {
             // The node is alone, so that nothing can come late.
             self.eventual = None;
         }

@@ -34,7 +34,7 @@ impl Partition {
             return self.changing_items((database, key), field.as_slice(), apply);
         }
         if self.is_tapped() {
-            self.tell_in_time(database, effect, version);
+            self.propagate_after_expiry(database, effect, version);
         }
         match *effect {
             Effect::Put {

@@ -380,7 +380,7 @@ impl Partition {
 
     /// Completes a `Put` that was applied without its value.
     pub fn adopt_value(&mut self, database: DatabaseId, key: &[u8], value: bytes::Bytes) {
-        self.tell_whole(database, key);
+        self.propagate_key(database, key);
         let hash = self.hash(key);
         self.change(database, |keyspace, _| {
             keyspace.update(key, hash, |entry| entry.adopt(value))

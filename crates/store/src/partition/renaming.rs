@@ -95,7 +95,7 @@ impl Partition {
 
     /// Takes out an entry whose deletion is being logged.
     pub fn take_to_move(&mut self, database: DatabaseId, key: &[u8]) -> Option<Entry> {
-        self.tell(database, &Effect::Delete { key });
+        self.propagate(database, &Effect::Delete { key });
         self.detach(database, key)
     }
 
@@ -106,7 +106,7 @@ impl Partition {
         entry: Entry,
         version: Version,
     ) {
-        self.tell_whole(database, key);
+        self.propagate_key(database, key);
         self.put_as(to, entry, version);
         self.count_creation(database, self.hash(key));
         self.clock.observe(version);

@@ -7,9 +7,9 @@ use crate::effect::{Effect, Kind};
 use crate::{AccessClock, Entry};
 
 impl Partition {
-    /// Tells an effect that is about to be applied, after the removal of what it would find expired.
+    /// Propagates an effect that is about to be applied, after the removal of what it would find expired.
     #[cold]
-    pub(crate) fn tell_in_time(
+    pub(crate) fn propagate_after_expiry(
         &mut self,
         database: DatabaseId,
         effect: &Effect<'_>,
@@ -21,7 +21,7 @@ impl Partition {
         }
         self.preserve(database, key);
         self.require_for(database, effect);
-        self.tell(database, effect);
+        self.propagate(database, effect);
     }
 
     /// Does the work of [`Partition::set_elements`].

@@ -132,7 +132,7 @@ impl Cluster {
     }
 
     /// Waits until the replicas of all partitions merge some database, or none.
-    pub fn wait_until_merging(&self, merges: bool) {
+    pub fn wait_for_eventual_mode(&self, merges: bool) {
         let wanted = if merges { self.setup.partitions() } else { 0 };
         for node in self.running() {
             self.eventually(|| match self.statistic(node, "merging_partitions") {

@@ -20,7 +20,7 @@ async fn any_node_serves_and_reports_its_state() {
     let leader = cluster.only_leader();
     metadata(&cluster, leader, &mut clients[leader]).await;
     cluster.set_policy("1", "consistency available conflicts siblings");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     siblings(&mut clients).await;
     let channels = Vec::from_iter(apis.iter().map(channel));
     failures(&mut cluster, &channels).await;

@@ -88,7 +88,7 @@ fn through_a_follower() {
     assert_eq!(statistics["quorum_stats"], quorums);
 
     cluster.set_policy("2", "consistency available conflicts siblings");
-    cluster.wait_until_merging(true);
+    cluster.wait_for_eventual_mode(true);
     keys::siblings(api, "/api/v1/kv/cart?db=2&write=all");
     outages(&mut cluster, &apis[leader], [follower, third]);
 }

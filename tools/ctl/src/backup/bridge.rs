@@ -98,14 +98,14 @@ fn plan(node: &mut Node, old: &Manifest, new: &Manifest) -> Plan {
             .bookmarks
             .get(&node.id)
             .and_then(|it| it.cursors.get(id));
-        let (until, merged_until) = match ends_at_cut {
+        let (until, eventual_until) = match ends_at_cut {
             true => (new.parts[id].end, new.parts[id].end),
             false => (node.state.end, before_cut.map_or(0, |it| it.offset)),
         };
         let bounds = Bounds {
             start,
             position: cursor.position,
-            merged_until,
+            eventual_until,
             ends_at_cut,
         };
         Wanted {

@@ -223,8 +223,8 @@ impl Chain {
                 files[index].read_items(path, opened?, &mut |items| {
                     progress.add_bytes(items.len());
                     let taken = match index < history.len() {
-                        true => rebuilt.take_in(items, until.until_ms),
-                        false => rebuilt.take_in_bridge(items, until.until_ms),
+                        true => rebuilt.apply_items(items, until.until_ms),
+                        false => rebuilt.apply_bridge(items, until.until_ms),
                     };
                     taken.map_err(|error| not_replayed(path, error))
                 })?;

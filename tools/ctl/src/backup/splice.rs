@@ -25,7 +25,7 @@ struct Logged {
     /// Position of the replica after its record.
     position: Option<Position>,
     /// Version and hash of a write to an eventually consistent database.
-    merged: Option<(Version, [u8; 16])>,
+    eventual: Option<(Version, [u8; 16])>,
     switches_at: Option<Version>,
 }
 
@@ -53,7 +53,7 @@ impl Excerpt {
             item,
             end,
             position,
-            merged: change.merged_write().map(|it| (it.version, it.digest())),
+            eventual: change.eventual_write().map(|it| (it.version, it.digest())),
             switches_at: change.switches_at(),
         });
     }
@@ -66,7 +66,7 @@ pub struct Bounds {
     /// Position of the replica before the first change.
     pub position: Option<Position>,
     /// Offset up to which the new cut has the merged writes of this log.
-    pub merged_until: u64,
+    pub eventual_until: u64,
     pub ends_at_cut: bool,
 }
 
@@ -114,16 +114,16 @@ pub fn splice(
     spans.extend(others.flat_map(|it| spans_of(it, old)));
     let ordered = path_to(&goal, end, &mut spans, old)?;
 
-    let mut merged = merged_writes(excerpts).into_iter().peekable();
+    let mut eventual = eventual_writes(excerpts).into_iter().peekable();
     let mut items = Vec::new();
     for change in ordered {
         let switch = change.switches_at;
-        while let Some((_, item)) = merged.next_if(|(version, _)| Some(*version) < switch) {
+        while let Some((_, item)) = eventual.next_if(|(version, _)| Some(*version) < switch) {
             items.push(item);
         }
         items.push(change.item);
     }
-    items.extend(merged.map(|(_, item)| item));
+    items.extend(eventual.map(|(_, item)| item));
     Some(items)
 }
 
@@ -136,7 +136,7 @@ fn spans_of(excerpt: &Excerpt, old: Option<Position>) -> Vec<Span<&Logged>> {
     for record in excerpt.changes.chunk_by(|one, next| one.end == next.end) {
         if record[0].item.bytes == 0 {
             spans.push(std::mem::replace(&mut span, Span::at(None)));
-        } else if record[0].merged.is_none() {
+        } else if record[0].eventual.is_none() {
             span.changes.extend(record);
             if let Some(position) = record[0].position {
                 span.positions.entry(position).or_insert(span.changes.len());
@@ -181,11 +181,11 @@ fn path_to<T: Copy>(
 }
 
 /// Returns the merged writes of all logs with their items, each once, the oldest first. All of them count, in any order (I5).
-fn merged_writes(excerpts: &[Excerpt]) -> Vec<(Version, Place)> {
+fn eventual_writes(excerpts: &[Excerpt]) -> Vec<(Version, Place)> {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for Excerpt { changes, bounds } in excerpts {
-        for change in changes.iter().filter(|it| it.end <= bounds.merged_until) {
-            let write = change.merged.filter(|it| seen.insert(*it));
+        for change in changes.iter().filter(|it| it.end <= bounds.eventual_until) {
+            let write = change.eventual.filter(|it| seen.insert(*it));
             writes.extend(write.map(|(version, _)| (version, change.item)));
         }
     }

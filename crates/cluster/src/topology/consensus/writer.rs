@@ -76,8 +76,8 @@ impl Writer {
         } else {
             // A rewritten file contains all changes up to that time, also those whose jobs arrive
             // later.
-            let news = jobs.iter().filter(|job| job.number > self.written);
-            for frame in news.filter_map(|job| job.frame.as_ref()) {
+            let unwritten = jobs.iter().filter(|job| job.number > self.written);
+            for frame in unwritten.filter_map(|job| job.frame.as_ref()) {
                 self.file.write_all(frame)?;
             }
             self.file.sync_data()?;

@@ -54,7 +54,7 @@ pub struct Participant {
     /// Whether the topology was confirmed, since the start, to be no older than the leader's.
     confirmed: bool,
     /// Whether there is anything new to report to the leader.
-    news: bool,
+    has_unreported: bool,
     reporting: bool,
     /// Earliest time of the next report.
     report_at: Instant,
@@ -82,7 +82,7 @@ impl Participant {
             in_sync: BTreeSet::new(),
             leaving: BTreeMap::new(),
             confirmed: false,
-            news: true,
+            has_unreported: true,
             reporting: false,
             report_at: Instant::now(),
             repeat_at: None,
@@ -113,7 +113,7 @@ impl Participant {
                     if changed.is_none() {
                         return;
                     }
-                    self.news = true;
+                    self.has_unreported = true;
                 }
                 Some(order) = orders.recv() => {
                     self.asked.extend(order.into_iter().map(|fetch| (fetch.partition, fetch)));
@@ -200,7 +200,7 @@ impl Participant {
                     && change.to.contains(&self.node)
             });
             if self.in_sync.contains(&step) {
-                self.news = true;
+                self.has_unreported = true;
             } else if wanted && !self.fetching.contains_key(&step) {
                 let fetched = self.plane.synchronize(partition, since, from);
                 let task = self
@@ -217,7 +217,7 @@ impl Participant {
                 self.draining = false;
                 self.drained = self.drained.max(epoch);
                 // The leader does not need to know while nothing moves.
-                self.news |= self.topology.placements.iter().any(|p| p.change.is_some());
+                self.has_unreported |= self.topology.placements.iter().any(|p| p.change.is_some());
                 self.forget();
                 self.drain();
             }
@@ -227,7 +227,7 @@ impl Participant {
                     Ok(summary) if current => {
                         tracing::debug!(%partition, keys = summary.keys, bytes = summary.bytes, "partition is in sync");
                         self.in_sync.insert((partition, since));
-                        self.news = true;
+                        self.has_unreported = true;
                     }
                     Ok(_) => {}
                     // The leader orders it again.
@@ -244,7 +244,7 @@ impl Participant {
                     self.confirm();
                 }
                 if epoch.is_none() || !self.confirmed {
-                    self.news = true;
+                    self.has_unreported = true;
                     self.report_at = Instant::now() + AGAIN;
                 }
             }
@@ -275,7 +275,10 @@ impl Participant {
 
     /// Returns when to send the next report, if there is one to send.
     fn report_due(&self) -> Option<Instant> {
-        let due = self.news.then_some(self.report_at).or(self.repeat_at);
+        let due = self
+            .has_unreported
+            .then_some(self.report_at)
+            .or(self.repeat_at);
         due.filter(|_| !self.reporting)
     }
 
@@ -285,7 +288,7 @@ impl Participant {
             return;
         }
         self.repeat_at = self.repeat_at.and(Some(now + REPEAT_EVERY));
-        self.news = false;
+        self.has_unreported = false;
         self.reporting = true;
         let report = self.reporter.report(Report {
             drained: self.drained,

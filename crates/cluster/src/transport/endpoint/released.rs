@@ -1,6 +1,6 @@
 //! Adapts endpoints to the bytes by which released versions tell their calls apart.
 
-use coterie_protocol::internal::Service::{self, Common, Execute, Join, Membership, Order};
+use coterie_protocol::internal::Service::{self, Common, Consensus, Execute, Join, Membership};
 
 pub const MEMBERS: Route = Route::plain(Membership, b"");
 pub const TOPOLOGY_FILES: Route = Route::echoed(Membership, b"topology files 1");
@@ -12,7 +12,7 @@ pub const FACTS: Route = Route::plain(Membership, b"facts 1");
 pub const NODE_COMMAND: Route = Route::plain(Membership, b"command 1 ");
 pub const BOOTSTRAP: Route = Route::echoed(Join, b"bootstrap");
 pub const REVISION: Route = Route::plain(Common, b"");
-pub const CHANGES: Route = Route::plain(Order, &[0x66]);
+pub const CHANGES: Route = Route::plain(Consensus, &[0x66]);
 /// The argument of an internal command, which the table of commands dispatches.
 pub const COMMAND: Route = Route::plain(Execute, b"");
 

@@ -334,7 +334,7 @@ fn queued_expiries_of_discarded_data_are_neither_sent_nor_kept() {
     engine.forget(BOTH[0], Epoch(1));
     lead(&engine, FIRST.next(Incarnation(2)));
     assert_eq!(reports.try_iter().count(), 0);
-    engine.tell_departed();
+    engine.notify_expired();
     let departed = engine.store.departed();
     let outcomes = reports.try_iter().map(|report| {
         let basis = report.basis.unwrap();

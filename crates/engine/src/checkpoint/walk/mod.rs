@@ -181,11 +181,11 @@ impl<'a> Walk<'a, '_> {
             });
         }
         let requests = std::mem::take(&mut self.block);
-        let merges = !partition.merged().is_empty();
+        let merges = !partition.eventual_databases().is_empty();
         if merges {
             let known = Modes {
                 is_good: true,
-                merged: partition.merged().clone(),
+                eventual_databases: partition.eventual_databases().clone(),
                 closed: partition.closed(),
                 ..Modes::default()
             };

@@ -149,7 +149,7 @@ impl State {
 }
 
 /// An outbound replication stream: one history of changes, with its own replication id. It ends when it can't go on without a gap.
-pub struct Feed {
+pub struct ReplicationStream {
     pub id: String,
     /// Names the stream at the nodes that it takes changes from.
     pub number: u64,
@@ -159,7 +159,7 @@ pub struct Feed {
     state: Mutex<State, { place::ENTRY }>,
 }
 
-impl Feed {
+impl ReplicationStream {
     /// Returns the offsets between which the stream is kept.
     pub fn extent(&self) -> (u64, u64) {
         self.state.lock().backlog.extent()
@@ -303,7 +303,7 @@ impl Feed {
 
 /// A node's outbound replication: its current stream, and the state that outlasts one.
 pub struct Feeds {
-    current: Mutex<Option<Arc<Feed>>, { place::TABLE }>,
+    current: Mutex<Option<Arc<ReplicationStream>>, { place::TABLE }>,
     /// Random; the end of the present stream's id, or of the next one's.
     unique: Mutex<u128>,
     /// The addresses of replicas with the modules whose probes they have failed, in any stream.
@@ -328,7 +328,7 @@ impl Default for Feeds {
 
 impl Feeds {
     /// Returns the stream, unless there is none or it has ended.
-    pub fn current(&self) -> Option<Arc<Feed>> {
+    pub fn current(&self) -> Option<Arc<ReplicationStream>> {
         self.current
             .lock()
             .clone()
@@ -378,7 +378,12 @@ impl Feeds {
     }
 
     /// Adds a replica that goes on from an offset of the stream with an id; `None` if the backlog does not allow that.
-    pub fn resume(&self, replica: &Arc<Replica>, id: &[u8], offset: u64) -> Option<Arc<Feed>> {
+    pub fn resume(
+        &self,
+        replica: &Arc<Replica>,
+        id: &[u8],
+        offset: u64,
+    ) -> Option<Arc<ReplicationStream>> {
         let feed = self.current().filter(|feed| feed.id.as_bytes() == id)?;
         // It may have the module by now, but not what it has missed.
         if !feed.missing_modules(replica).is_empty() {
@@ -399,7 +404,7 @@ impl Feeds {
         &self,
         node: &Node,
         replica: &Arc<Replica>,
-    ) -> (Arc<Feed>, Option<mpsc::Receiver<Wish>>) {
+    ) -> (Arc<ReplicationStream>, Option<mpsc::Receiver<Wish>>) {
         let id = self.next_id(node);
         let mut current = self.current.lock();
         if let Some(feed) = current.as_ref() {
@@ -411,7 +416,7 @@ impl Feeds {
         }
         *self.unique.lock() = rand::random();
         let (wishes, received) = mpsc::channel(WISHES_MAX);
-        let feed = Arc::new(Feed {
+        let feed = Arc::new(ReplicationStream {
             id,
             number: rand::random(),
             wishes,

@@ -174,17 +174,17 @@ pub async fn deliver(node: Arc<Node>) {
             tracing::warn!(
                 "dropped pub/sub messages because too many were waiting for their writes to commit"
             );
-            node.tell(&Report::new(0, vec![Notice::Cleared]));
+            node.deliver(&Report::new(0, vec![Notice::Cleared]));
         }
         match bytes > PART_BYTES {
-            true => Box::pin(tell_in_parts(&node, report)).await,
-            false => node.tell(&report),
+            true => Box::pin(deliver_in_parts(&node, report)).await,
+            false => node.deliver(&report),
         }
     }
 }
 
 /// Delivers a large report, and lets the links send between its parts.
-async fn tell_in_parts(node: &Node, mut report: Report) {
+async fn deliver_in_parts(node: &Node, mut report: Report) {
     let mut expiries = std::mem::take(&mut report.expiries).into_iter();
     let mut bytes = 0;
     for notice in std::mem::take(&mut report.notices) {
@@ -197,14 +197,14 @@ async fn tell_in_parts(node: &Node, mut report: Report) {
         }
         report.notices.push(notice);
         if bytes > PART_BYTES {
-            node.tell(&report);
+            node.deliver(&report);
             report.notices.clear();
             report.expiries.clear();
             bytes = 0;
             node.room_in_links().await;
         }
     }
-    node.tell(&report);
+    node.deliver(&report);
 }
 
 impl Node {
@@ -212,7 +212,7 @@ impl Node {
     pub(crate) fn report(&self, mut report: Report) {
         self.assign_expiries(&mut report);
         if report.is_replayed() {
-            return self.tell_replayed(&report);
+            return self.deliver_replayed(&report);
         }
         report.notices.retain(|notice| match notice {
             Notice::Published { shard, channel, .. } => self.may_be_heard(*shard, channel),
@@ -238,7 +238,7 @@ impl Node {
     fn submit(&self, report: Report, gate: Gate) {
         let fits_links = || self.others().is_none() || report.memory() <= PART_BYTES;
         match self.messages.is_empty() && gate.is_open(self) && fits_links() {
-            true => self.tell(&report),
+            true => self.deliver(&report),
             false => self.messages.push(report, gate),
         }
     }

@@ -36,7 +36,7 @@ impl Node {
         if due.is_empty() || self.engine.long_commands().is_any() {
             return;
         }
-        self.engine.tell_departed();
+        self.engine.notify_expired();
         self.messages.flushed().await;
         if !self
             .fence(Fence::Received, self.nodes_wanting_expiries())

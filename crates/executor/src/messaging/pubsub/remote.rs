@@ -369,7 +369,7 @@ impl Node {
                 database,
                 deadline,
                 key,
-            }) => self.tell_expired(Some(from), (database, key), deadline, is_repeated),
+            }) => self.publish_expired(Some(from), (database, key), deadline, is_repeated),
             Ok(DeliveryFrame::Subkeys {
                 database,
                 name,
@@ -417,12 +417,12 @@ impl Node {
                 database,
                 name,
                 key,
-            }) => self.tell_event(class, name, database, key),
+            }) => self.publish_remote_event(class, name, database, key),
             Ok(PubSubFrame::Changed(keys)) => {
                 let keys = keys.into_iter();
                 self.tracking.invalidate(&self.clients, 0, keys, &limit);
             }
-            Ok(PubSubFrame::Cleared) => self.tell_cleared(&limit),
+            Ok(PubSubFrame::Cleared) => self.invalidate_all(&limit),
             Err(error) => tracing::warn!(peer = %from, %error, "malformed pub/sub frame"),
         }
     }

@@ -245,7 +245,7 @@ impl Tracking {
                 continue;
             }
             for client in listeners.values() {
-                tell(clients, client, true, origin, Some(&keys), limit);
+                send_invalidation(clients, client, true, origin, Some(&keys), limit);
             }
         }
     }
@@ -277,7 +277,7 @@ impl Tracking {
             .flatten()
         {
             if let Some(client) = clients.get(id) {
-                tell(clients, &client, false, 0, Some(&[key]), limit);
+                send_invalidation(clients, &client, false, 0, Some(&[key]), limit);
             }
         }
     }
@@ -336,7 +336,7 @@ impl Tracking {
         for client in clients.all() {
             let broadcast = client.tracking.lock().as_ref().map(|mode| mode.broadcast);
             if let Some(broadcast) = broadcast {
-                tell(clients, &client, broadcast, 0, None, limit);
+                send_invalidation(clients, &client, broadcast, 0, None, limit);
             }
         }
     }
@@ -344,7 +344,7 @@ impl Tracking {
 
 /// Sends an invalidation of some keys, or of all, to a client. Ignored if the client's mode has changed since the keys
 /// were remembered.
-fn tell(
+fn send_invalidation(
     clients: &Registry,
     client: &Arc<Client>,
     broadcast: bool,
@@ -460,7 +460,7 @@ impl Tracked {
         // Earlier failovers and flushes don't concern this client.
         node.check_leaders();
         node.check_connections();
-        node.tell_emptied();
+        node.send_delayed_invalidation();
         {
             // The lock keeps a second client from reading before the reset.
             let _prefixes = node.tracking.prefixes.write();

@@ -12,8 +12,8 @@ use coterie_store::PartitionGuard;
 use coterie_store::effect::Timing;
 
 use super::snapshot::Snapshots;
+use crate::changes::eventual::EventualReader;
 use crate::changes::filter::Filter;
-use crate::changes::merged::MergedReader;
 use crate::changes::message::{Gap, Plan};
 use crate::changes::{ChangesError, Item, Mark, Progress, Section};
 
@@ -36,7 +36,7 @@ pub(super) struct Reader {
     engine: Arc<Engine>,
     changes: ChangeReader,
     /// Opened when no snapshot is under way, and again after a change of the consistency mode.
-    merged: Option<MergedReader>,
+    eventual: Option<EventualReader>,
     snapshots: Snapshots,
     pub filter: Filter,
     /// By partition, the latest position that the result of the last round depends on.
@@ -86,7 +86,7 @@ impl Reader {
         let is_backfill = plan.until.is_some();
         Reader {
             changes: engine.read_changes(&ranges),
-            merged: None,
+            eventual: None,
             snapshots: if is_backfill {
                 Snapshots::default()
             } else {
@@ -132,7 +132,7 @@ impl Reader {
             if !slice.has_more {
                 self.offset = self.offset.max(limit);
                 if chunk_offset.is_none() {
-                    return Ok(self.read_merged());
+                    return Ok(self.read_eventual());
                 }
                 if !self.snapshots.add_part(&self.engine, &mut self.filter)? {
                     return Ok(Read::Ended(std::mem::take(&mut self.gap)));
@@ -146,21 +146,21 @@ impl Reader {
     }
 
     /// Brings the eventually consistent databases as far as the others.
-    fn read_merged(&mut self) -> Read {
+    fn read_eventual(&mut self) -> Read {
         if !self.filter.cursor.has_marks() {
             return Read::CaughtUp;
         }
         if self.is_copying() {
             return Read::Behind;
         }
-        let merged = self.merged.get_or_insert_with(|| {
+        let eventual = self.eventual.get_or_insert_with(|| {
             let marks = self.filter.cursor.iter().map(|(id, it)| (id, it.mark));
-            MergedReader::open(&self.engine, &Vec::from_iter(marks))
+            EventualReader::open(&self.engine, &Vec::from_iter(marks))
         });
-        let slice = merged.read(&self.engine, &self.filter.scope, self.offset);
+        let slice = eventual.read(&self.engine, &self.filter.scope, self.offset);
         for it in slice.states {
             self.filter
-                .merged(self.engine.store(), it.partition, it.mark, &it.effects);
+                .eventual(self.engine.store(), it.partition, it.mark, &it.effects);
         }
         match slice.lost {
             lost if !lost.is_empty() => Read::Ended(Gap {
@@ -183,8 +183,8 @@ impl Reader {
             // The mark comes first, so that no cursor is past the record without it.
             let mark = progress.mark.after_switch(&self.engine, record.end);
             self.filter
-                .merged(self.engine.store(), section.partition, mark, &[]);
-            self.merged = None;
+                .eventual(self.engine.store(), section.partition, mark, &[]);
+            self.eventual = None;
         }
         true
     }

@@ -145,7 +145,7 @@ fn visit_item(item: &Item<'_>, layout: Partitions, visit: Visitor<'_>) -> Result
             effects,
             ..
         } => visit_effects(partition, database, effects, None),
-        Item::Merged {
+        Item::Eventual {
             partition, effects, ..
         } => visit_effects(partition, DatabaseId::DEFAULT, effects, None),
         Item::Reset { partition, .. } => {

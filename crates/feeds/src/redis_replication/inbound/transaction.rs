@@ -2,7 +2,7 @@
 
 use coterie_executor::node::Node;
 use coterie_executor::reply::{Reply, Status};
-use coterie_executor::session::multi::{UNIT, commands_of_transaction};
+use coterie_executor::session::multi::{TRANSACTION_COMMAND, commands_of_transaction};
 use coterie_executor::spec::{CommandSpec, Handler};
 use coterie_executor::table;
 use coterie_protocol::internal::transaction::TransactionRequest;
@@ -49,7 +49,7 @@ pub(super) fn pack(changes: Vec<Change>) -> Vec<Change> {
         keys.extend((table::find(request).into_iter()).flat_map(|it| it.spec.keys.of(request)));
     }
     let encoded = transaction.encode();
-    let words = [&[UNIT.as_bytes(), &encoded], &keys[..]].concat();
+    let words = [&[TRANSACTION_COMMAND.as_bytes(), &encoded], &keys[..]].concat();
     vec![(changes[0].0, OwnedRequest::new(&words))]
 }
 

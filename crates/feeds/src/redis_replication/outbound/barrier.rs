@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_executor::CommandError;
 use coterie_executor::clients::pause::PauseMode;
-use coterie_executor::feeds::outbound::{Feed, Module, Replica};
+use coterie_executor::feeds::outbound::{Module, Replica, ReplicationStream};
 use coterie_executor::node::Node;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -66,8 +66,8 @@ async fn wait_for(
 }
 
 /// Returns the replicas of a replication stream that acknowledge their offsets, and can store all keys.
-fn acknowledging(feed: Option<&Feed>) -> Vec<Arc<Replica>> {
-    let mut replicas = feed.map(Feed::replicas).unwrap_or_default();
+fn acknowledging(feed: Option<&ReplicationStream>) -> Vec<Arc<Replica>> {
+    let mut replicas = feed.map(ReplicationStream::replicas).unwrap_or_default();
     let lacks_keys = |replica: &Replica| {
         feed.is_some_and(|it| {
             it.missing_modules(replica)
@@ -116,7 +116,7 @@ async fn count(node: &Arc<Node>, wanted: Wanted, have: &mut usize) -> Result<(),
 /// Returns an offset before which the stream has all writes so far; `None` if that can't be told now.
 async fn end_of(
     node: &Arc<Node>,
-    feed: &Feed,
+    feed: &ReplicationStream,
     wanted: Wanted,
 ) -> Result<Option<u64>, CommandError> {
     match leaders::vouch(node, feed.number).await {

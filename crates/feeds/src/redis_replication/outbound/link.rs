@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_executor::clients::Client;
-use coterie_executor::feeds::outbound::{Begun, Feed, Replica, Wish};
+use coterie_executor::feeds::outbound::{Begun, Replica, ReplicationStream, Wish};
 use coterie_executor::node::Node;
 use coterie_executor::session::replica::Wanted;
 use coterie_rdb::StreamFormat;
@@ -25,7 +25,7 @@ const REFUSED_FOR: Duration = Duration::from_secs(3);
 
 pub(super) struct Link {
     pub node: Arc<Node>,
-    pub feed: Arc<Feed>,
+    pub feed: Arc<ReplicationStream>,
     pub replica: Arc<Replica>,
     pub wanted: Wanted,
     out: mpsc::Sender<Bytes>,
@@ -83,7 +83,7 @@ pub fn begin(
 }
 
 /// Adds a replica that needs a copy to the replication stream, which may begin with it.
-fn attach(node: &Arc<Node>, replica: &Arc<Replica>) -> Arc<Feed> {
+fn attach(node: &Arc<Node>, replica: &Arc<Replica>) -> Arc<ReplicationStream> {
     let (feed, wishes) = node.feeds.attach(node, replica);
     if let Some(wishes) = wishes {
         tokio::spawn(pump::run(node.clone(), feed.clone(), wishes));

@@ -1,6 +1,6 @@
 //! Outbound replication: a node sends Redis replicas a snapshot, and then the changes of all leaders.
 //!
-//! The replicas share one replication stream, a `Feed`. See `crates/feeds/docs/redis-replicas.md`.
+//! The replicas share one replication stream, a `ReplicationStream`. See `crates/feeds/docs/redis-replicas.md`.
 
 mod barrier;
 mod copy;

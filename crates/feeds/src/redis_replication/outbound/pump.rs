@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use coterie_executor::feeds::outbound::{
-    Audience, Begun, Chunk, Feed, Module, Replica, Wish, Writer,
+    Audience, Begun, Chunk, Module, Replica, ReplicationStream, Wish, Writer,
 };
 use coterie_executor::metadata::indexes::SearchMetadata;
 use coterie_executor::node::Node;
@@ -25,7 +25,7 @@ const IDLE_PAUSE: Duration = Duration::from_millis(10);
 
 struct Pump {
     node: Arc<Node>,
-    feed: Arc<Feed>,
+    feed: Arc<ReplicationStream>,
     leaders: Vec<Leader>,
     /// One for each leader.
     deferred: Vec<Deferred>,
@@ -47,7 +47,7 @@ impl Drop for Pump {
 }
 
 /// Appends to a replication stream until it ends.
-pub async fn run(node: Arc<Node>, feed: Arc<Feed>, mut wishes: mpsc::Receiver<Wish>) {
+pub async fn run(node: Arc<Node>, feed: Arc<ReplicationStream>, mut wishes: mpsc::Receiver<Wish>) {
     let mut pump = Pump {
         libraries: node.functions.libraries(),
         search: node.indexes.metadata(),

@@ -224,10 +224,10 @@ impl Applier {
             self.applied_until_ms = self.applied_until_ms.max(batch.heartbeat_ms);
         }
         self.is_complete &= !batch.resets;
-        if batch.resets && !batch.merged.is_empty() {
+        if batch.resets && !batch.eventual.is_empty() {
             self.invalidate(&batch).await?;
         }
-        for (database, partitions) in std::mem::take(&mut batch.merged) {
+        for (database, partitions) in std::mem::take(&mut batch.eventual) {
             let mut requests = Vec::new();
             for (id, effects) in partitions {
                 requests.push(

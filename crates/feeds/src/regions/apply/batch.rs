@@ -22,7 +22,7 @@ pub(super) struct Gathered<'a> {
     #[serde(borrow)]
     pub parts: BTreeMap<PartitionId, Part<'a>>,
     #[serde(borrow)]
-    pub merged: BTreeMap<DatabaseId, BTreeMap<PartitionId, Blob<'a>>>,
+    pub eventual: BTreeMap<DatabaseId, BTreeMap<PartitionId, Blob<'a>>>,
     /// The partitions whose parts must all take effect if one does.
     pub linked: BTreeSet<PartitionId>,
     /// Whether each part needs a record of its own.
@@ -75,10 +75,10 @@ impl Gathered<'_> {
             let part = self.parts.entry(piece.partition).or_default();
             part.reset = piece.reset;
             part.effects.0.to_mut().extend(piece.effects);
-            for (database, effects) in piece.merged {
-                let partitions = self.merged.entry(database).or_default();
-                let merged = partitions.entry(piece.partition).or_default();
-                merged.0.to_mut().extend(effects);
+            for (database, effects) in piece.eventual {
+                let partitions = self.eventual.entry(database).or_default();
+                let eventual = partitions.entry(piece.partition).or_default();
+                eventual.0.to_mut().extend(effects);
             }
         }
     }
@@ -92,7 +92,7 @@ impl Gathered<'_> {
     /// Leaves out the changes of a partition.
     pub fn remove(&mut self, partition: PartitionId) {
         self.parts.remove(&partition);
-        self.merged.retain(|_, partitions| {
+        self.eventual.retain(|_, partitions| {
             partitions.remove(&partition);
             !partitions.is_empty()
         });

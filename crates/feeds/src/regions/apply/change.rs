@@ -57,7 +57,7 @@ pub(super) struct Piece {
     /// They name their databases, so that those of several pieces can be joined.
     pub effects: Vec<u8>,
     /// Effects for the databases that are eventually consistent here.
-    pub merged: BTreeMap<DatabaseId, Vec<u8>>,
+    pub eventual: BTreeMap<DatabaseId, Vec<u8>>,
     /// The intents that it stores or ends.
     pub intents: Vec<(u64, Stage)>,
     /// Whether it flushes or swaps a database, which takes a record of its own.
@@ -80,7 +80,9 @@ impl Change {
     /// Returns about how much memory it takes.
     pub fn bytes(&self) -> usize {
         let bytes = |it: &Piece| {
-            size_of::<Piece>() + it.effects.len() + it.merged.values().map(Vec::len).sum::<usize>()
+            size_of::<Piece>()
+                + it.effects.len()
+                + it.eventual.values().map(Vec::len).sum::<usize>()
         };
         self.pieces.iter().map(bytes).sum()
     }
@@ -158,7 +160,7 @@ impl Target<'_> {
                 effects,
                 ..
             } => (partition, database, effects),
-            Item::Merged {
+            Item::Eventual {
                 partition, effects, ..
             } => (partition, DatabaseId::DEFAULT, effects),
         };
@@ -170,7 +172,7 @@ impl Target<'_> {
             Item::Reset { .. } => {
                 piece.reset = Some(Reset::DropKeys);
                 for database in self.eventual.iter() {
-                    Effect::Clear.encode(piece.merged.entry(database).or_default());
+                    Effect::Clear.encode(piece.eventual.entry(database).or_default());
                 }
             }
             Item::Snapshot { .. } => piece.least_bytes = least_bytes(database, effects),
@@ -207,7 +209,7 @@ impl Target<'_> {
                 _ => self.check(database)?,
             }
             if eventual.contains(database) {
-                effect.encode(piece.merged.entry(database).or_default());
+                effect.encode(piece.eventual.entry(database).or_default());
                 continue;
             }
             if last.replace(database) != Some(database) {

@@ -227,9 +227,11 @@ fn advanced(mark: Mark, round: Round, part: &Part<'_>, is_applied: bool) -> Mark
 /// The runner flushes the databases whose policy is eventually consistent. It misses one that has yet to become linearizable.
 fn can_drop_keys(call: &Call<'_, '_>) -> bool {
     let flushed = eventual(call.node);
-    call.transaction
-        .partitions()
-        .all(|it| it.merged().iter().all(|id| flushed.contains(id)))
+    call.transaction.partitions().all(|it| {
+        it.eventual_databases()
+            .iter()
+            .all(|id| flushed.contains(id))
+    })
 }
 
 fn begin_copy(call: &mut Call<'_, '_>, key: &[u8], reset: Reset) {

@@ -60,7 +60,7 @@ impl Differences {
                 Item::Transaction(sections) => sections
                     .iter()
                     .for_each(|it| self.add(it.partition, it.database, it.effects)),
-                Item::Merged {
+                Item::Eventual {
                     partition, effects, ..
                 } => self.add(partition, DatabaseId::DEFAULT, effects),
                 Item::Reset { partition, .. } => self.give_up(partition, NO_HISTORY),

@@ -36,10 +36,10 @@ const EPOCH_BITS: u32 = 48;
 /// Returns since when a partition is here, and in the high bits which databases are eventually consistent: 0 for all of them,
 /// as in earlier versions. What differs in either can't be compared.
 fn era(partition: &PartitionGuard<'_>, databases: u32) -> Epoch {
-    let merged = partition.merged();
+    let eventual_databases = partition.eventual_databases();
     let mut bytes = Vec::new();
-    merged.encode(&mut bytes);
-    let kept = match *merged == Databases::first(databases) {
+    eventual_databases.encode(&mut bytes);
+    let kept = match *eventual_databases == Databases::first(databases) {
         true => 0,
         false => (xxh3_64(&bytes) as u16).max(1),
     };

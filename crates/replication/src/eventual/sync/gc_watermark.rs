@@ -123,6 +123,6 @@ impl Replication {
                 partition.set_gc_watermark(version);
             }
         });
-        self.engine.tell_departed();
+        self.engine.notify_expired();
     }
 }

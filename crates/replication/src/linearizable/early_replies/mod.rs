@@ -7,7 +7,7 @@
 //! | message | [`EARLY_REPLIES`], its number `u64`, number of terms `u32`, terms, replies |
 //! | term | partition `u16`, term `u64` |
 //! | reply | the id of the caller's process `u64`, call `u64`, body as `u32` and bytes |
-//! | receipt, in `Service::Order` | [`RECEIPT`], the number `u64`, whether the replies were released `u8` |
+//! | receipt, in `Service::Consensus` | [`RECEIPT`], the number `u64`, whether the replies were released `u8` |
 
 mod queue;
 

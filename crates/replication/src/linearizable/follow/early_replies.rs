@@ -21,14 +21,14 @@ impl Follower {
     ) -> Result<(), Malformed> {
         let received = Received::decode(body)?;
         if !received.terms.iter().all(|it| self.is_in_sync(*it)) {
-            from.push(Service::Order, &received.receipt(false));
+            from.push(Service::Consensus, &received.receipt(false));
             return Ok(());
         }
         let (from, transport) = (from.clone(), self.source.replication.transport.clone());
         let release = move || {
             let receipt = received.receipt(true);
             transport.complete_calls(from.node(), received.replies);
-            from.push_or_delay(Service::Order, &receipt, may_delay);
+            from.push_or_delay(Service::Consensus, &receipt, may_delay);
         };
         inject_bug!(ReleasesBeforeSync, {
             release();

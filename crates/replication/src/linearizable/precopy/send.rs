@@ -91,7 +91,7 @@ impl<'a> Transfer<'a> {
     fn send(&mut self, call: &[u8]) {
         for to in &mut self.recipients {
             let (id, answers) = (to.peer.id, self.answers.0.clone());
-            let answer = to.link.call(Service::Order, call);
+            let answer = to.link.call(Service::Consensus, call);
             to.unanswered += 1;
             self.transport.runtime().spawn(async move {
                 answers.send((id, answer.await.is_ok_and(|it| it == TAKEN[..])))

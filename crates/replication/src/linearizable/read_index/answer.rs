@@ -44,7 +44,7 @@ impl Replication {
         let index = ReadIndex {
             number,
             time_ms,
-            horizon_ms: time_ms.max(self.engine.latest_time()),
+            expired_until_ms: time_ms.max(self.engine.latest_time()),
             runs,
         };
         index.encode(out);

@@ -25,7 +25,7 @@ pub struct ReadIndex {
     /// The leader's time.
     pub time_ms: u64,
     /// The leader has shown no key as expired whose deadline is this or later (F3).
-    pub horizon_ms: u64,
+    pub expired_until_ms: u64,
     /// Runs of partitions in ascending order: the last of each, and the permit for all of them.
     runs: Vec<(PartitionId, Option<Permit>)>,
 }
@@ -47,7 +47,7 @@ impl ReadIndex {
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.push(ANSWER);
-        for number in [self.number, self.time_ms, self.horizon_ms] {
+        for number in [self.number, self.time_ms, self.expired_until_ms] {
             out.extend(number.to_le_bytes());
         }
         for (last, permit) in &self.runs {
@@ -70,7 +70,7 @@ impl ReadIndex {
     /// Reads what follows the tag.
     pub(crate) fn decode(body: &[u8]) -> Result<ReadIndex, Malformed> {
         let mut from = Reader::new(body);
-        let (number, time_ms, horizon_ms) = (from.u64()?, from.u64()?, from.u64()?);
+        let (number, time_ms, expired_until_ms) = (from.u64()?, from.u64()?, from.u64()?);
         let mut runs = Vec::new();
         while !from.is_empty() {
             let last = PartitionId(from.u16()?);
@@ -89,7 +89,7 @@ impl ReadIndex {
         Ok(ReadIndex {
             number,
             time_ms,
-            horizon_ms,
+            expired_until_ms,
             runs,
         })
     }
@@ -114,7 +114,7 @@ mod tests {
         let index = ReadIndex {
             number: 3,
             time_ms: 4,
-            horizon_ms: 5,
+            expired_until_ms: 5,
             runs: runs.map(|(last, it)| (PartitionId(last), it)).into(),
         };
         let mut bytes = Vec::new();

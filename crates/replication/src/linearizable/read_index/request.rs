@@ -123,7 +123,7 @@ impl Replication {
         let is_sent = (self.linearizable.followers.connection(leader.id))
             // Across a one-way network partition, the leader would take the request for a sign that it still reaches this node.
             .filter(|_| leader.link().is_some_and(|it| it.is_responsive()))
-            .is_some_and(|it| it.push(Service::Order, &request));
+            .is_some_and(|it| it.push(Service::Consensus, &request));
         if is_sent {
             state.open_since.get_or_insert_with(Instant::now);
         } else {

@@ -34,7 +34,7 @@ pub async fn negotiate(
         (terms.iter().map(unlimited).collect(), Divergences::new());
     for _ in 0..ROUNDS_MAX {
         let answer = link
-            .call(Service::Order, &wire::question(&question))
+            .call(Service::Consensus, &wire::question(&question))
             .await?;
         let engine = replication.engine.clone();
         let (common, open) = offload(move || compare(&engine, &question, &answer)).await?;

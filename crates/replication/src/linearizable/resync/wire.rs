@@ -2,7 +2,7 @@
 //!
 //! | message | content |
 //! | --- | --- |
-//! | question, a `Service::Order` call | [`QUESTION`], then for each partition: its number `u16`, the leader's term `u64`, the highest position that may be common |
+//! | question, a `Service::Consensus` call | [`QUESTION`], then for each partition: its number `u16`, the leader's term `u64`, the highest position that may be common |
 //! | answer | for each partition that can resume: its number `u16`, position, base, time `u64`, deletions as `u32` and bytes |
 //! | steps, the only item of a batch | [`STEPS`](crate::wire::linearizable::STEPS), then for each: partition `u16`, term `u64`, action `u8` (a position follows 0), position, version `u64`, database `u16`, data as `u32` and bytes |
 

@@ -54,7 +54,7 @@ pub async fn run(replication: Arc<Replication>, peer: Arc<Peer>) {
         match peer.link().filter(|link| link.is_up()) {
             None => changed.await,
             Some(link) => {
-                replication.tell_leading(&peer);
+                replication.announce_leadership_to(&peer);
                 let Err(ended) =
                     open(&replication, &peer, link, &mut first_reported, sound_from).await;
                 if let Ended::Tail(error @ TailError::NoRecord(_)) = &ended {
@@ -230,7 +230,7 @@ impl Sending<'_> {
                 self.send_chunk(reader.position()).await?;
                 self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
             } else if self.sent_before.is_some_and(|end| end <= reader.position()) {
-                self.tell_caught_up(reader.position()).await?;
+                self.send_caught_up(reader.position()).await?;
             } else if self.resync.is_due(reader.position(), limit) {
                 self.send_steps(reader.position()).await?;
                 self.resync_answers = Some(self.answers + self.in_flight.len() as u64);
@@ -389,7 +389,7 @@ impl Sending<'_> {
     /// Tells the peer that it has all that earlier connections have brought, and in which terms. Possible log loss ends only
     /// when an active leader has resent everything (R11), so terms that are over are left out: their part of the log may have
     /// been skipped, and it has nothing of their successors.
-    async fn tell_caught_up(&mut self, end: LogOffset) -> Result<(), Ended> {
+    async fn send_caught_up(&mut self, end: LogOffset) -> Result<(), Ended> {
         self.sent_before = None;
         let mut body = Vec::new();
         linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);

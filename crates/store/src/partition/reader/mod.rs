@@ -13,7 +13,7 @@ use coterie_base::working_memory::MemoryPool;
 use coterie_protocol::{DatabaseId, Version};
 
 use crate::value::cold::ColdError;
-use crate::value::collection::{Slice, Told};
+use crate::value::collection::{EncodedSoFar, Slice};
 use crate::value::module::{Derived, Transfer};
 pub use crate::value::snapshot::item::Item;
 pub use crate::value::snapshot::snapshots_exceed_share;
@@ -79,7 +79,7 @@ enum Cursor {
     /// With a copy of the entry, for the addresses of its chunks.
     Module(Box<Transfer>, Entry),
     /// An eventually consistent collection, with effects that were read and not returned. Its progress is `None` at the end.
-    Stamped(Vec<u8>, Option<Box<Told>>),
+    Stamped(Vec<u8>, Option<Box<EncodedSoFar>>),
 }
 
 impl Entry {
@@ -124,10 +124,10 @@ impl Partition {
     fn read_stamped(
         &self,
         (database, key): (DatabaseId, &[u8]),
-        mut told: Option<Told>,
+        mut told: Option<EncodedSoFar>,
         limits: Slice,
         out: &mut Vec<u8>,
-    ) -> Option<Box<Told>> {
+    ) -> Option<Box<EncodedSoFar>> {
         let ((entry, _), context) = (self.known(database, key)?, self.context(database));
         let has_more = encode_slice((database, entry), &mut told, (limits, context), out);
         told.filter(|_| has_more).map(Box::new)
@@ -279,10 +279,10 @@ impl ValueReader {
 
 fn read_stamped(
     (origin, key): (Origin<'_>, &[u8]),
-    told: Told,
+    told: EncodedSoFar,
     limits: Slice,
     out: &mut Vec<u8>,
-) -> Result<Option<Box<Told>>, ReadError> {
+) -> Result<Option<Box<EncodedSoFar>>, ReadError> {
     match origin {
         Origin::Entry(_) => Err(ReadError::Interrupted),
         Origin::Partition(partition, database) => {

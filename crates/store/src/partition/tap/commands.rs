@@ -26,7 +26,7 @@ struct Command {
     database: DatabaseId,
     count: u32,
     arguments: Vec<u8>,
-    /// Whether it tells of an expiry outside of a journal, which a rollback does not take back.
+    /// Whether it propagates an expiry outside of a journal, which a rollback does not take back.
     is_final: bool,
     /// A cold key, whose commands take the place of this one once it is read.
     pinned: Option<Pinned>,
@@ -132,7 +132,7 @@ impl Commands {
                 .entry(database, &key)
                 .filter(|_| !self.is_restated(database, &key));
             if let Some(stream) = entry.and_then(Entry::stream) {
-                streams::tell_mark(&mut self.about(database, &key), stream);
+                streams::propagate_mark(&mut self.about(database, &key), stream);
             }
         }
         for (database, key) in std::mem::take(&mut self.restated) {
@@ -229,7 +229,10 @@ impl About<'_> {
     }
 
     pub fn field_expiry(&mut self, field: &[u8], at: u64) {
-        let mut command = self.command(Told::FIELD_EXPIRY, &[&digits(at), b"FIELDS", b"1", field]);
+        let mut command = self.command(
+            EncodedSoFar::FIELD_EXPIRY,
+            &[&digits(at), b"FIELDS", b"1", field],
+        );
         command.kind = FIELD_EXPIRY;
         self.commands.list.push(command);
     }
@@ -270,7 +273,7 @@ impl About<'_> {
         let payload = dump(entry);
         self.say("RESTORE", &[&at, &payload.bytes, b"REPLACE", b"ABSTTL"]);
         if let Some(stream) = entry.stream().filter(|_| payload.lacks_entries) {
-            return streams::tell_entries(self, stream);
+            return streams::propagate_entries(self, stream);
         }
         if entry.next_lapse().is_some() {
             entry.for_each_element(|field, _, until| {
@@ -284,10 +287,10 @@ impl About<'_> {
 
 /// A command as it was read from an outlet.
 #[derive(Clone, Copy)]
-pub struct Told<'a> {
+pub struct EncodedSoFar<'a> {
     /// Its database.
     pub database: DatabaseId,
-    /// Whether it is a [`Told::FIELD_EXPIRY`].
+    /// Whether it is a [`EncodedSoFar::FIELD_EXPIRY`].
     pub is_field_expiry: bool,
     /// Number of its arguments, with the name.
     pub count: u32,
@@ -295,12 +298,12 @@ pub struct Told<'a> {
     pub arguments: &'a [u8],
 }
 
-impl<'a> Told<'a> {
+impl<'a> EncodedSoFar<'a> {
     /// The one command that Redis 7.0 lacks.
     pub const FIELD_EXPIRY: &'static str = "HPEXPIREAT";
 
     /// Reads the commands of the first transaction into `commands`. Returns the bytes after it; `None` if it is malformed.
-    pub fn split(mut bytes: &'a [u8], commands: &mut Vec<Told<'a>>) -> Option<&'a [u8]> {
+    pub fn split(mut bytes: &'a [u8], commands: &mut Vec<EncodedSoFar<'a>>) -> Option<&'a [u8]> {
         loop {
             let (&kind, rest) = bytes.split_first()?;
             if kind == END {
@@ -312,7 +315,7 @@ impl<'a> Told<'a> {
             let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
             let arguments;
             (arguments, bytes) = rest.split_at_checked(length)?;
-            commands.push(Told {
+            commands.push(EncodedSoFar {
                 database: DatabaseId(u16::from_le_bytes(*database)),
                 is_field_expiry: kind == FIELD_EXPIRY,
                 count: u32::from_le_bytes(*count),

@@ -13,9 +13,9 @@ const CACHED_COUNT: std::ops::Range<usize> = 8..16;
 /// A member of a sorted set, after its score.
 type Scored<'a> = (f64, &'a [u8]);
 
-pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>) {
+pub(super) fn propagate(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>) {
     match (*effect, old) {
-        // It is applied as another effect, which is told.
+        // It is applied as another effect, which is propagated.
         (Effect::FieldExpireAt { .. }, _) => {}
         // It is damaged, or of another type.
         (_, Some(old)) if old.is_cold() && effect.needs_value() => out.restate(),
@@ -45,24 +45,24 @@ pub(super) fn tell(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>
                 && let Some(block) = effect.element_block() =>
         {
             block.for_each(|name, value, at| {
-                tell_unordered(out, old, &element_effect(kind, key, (name, value, at)))
+                propagate_element_change(out, old, &element_effect(kind, key, (name, value, at)))
             });
         }
-        (Effect::ModuleEdit { edit, .. }, _) => tell_edit(out, old, edit),
+        (Effect::ModuleEdit { edit, .. }, _) => propagate_edit(out, old, edit),
         (Effect::ExpireAt { at: Some(at), .. }, _) => out.say("PEXPIREAT", &[&digits(at)]),
         (Effect::ExpireAt { at: None, .. }, _) => out.say("PERSIST", &[]),
         (Effect::Delete { .. }, Some(_)) => out.say("DEL", &[]),
         (Effect::Delete { .. }, None) | (Effect::Operation { .. }, _) => {}
         (_, Some(old)) if kind_of(effect) != Some(old.kind()) => out.restate(),
         _ => match kind_of(effect) {
-            Some(Kind::List) => lists::tell(out, old.and_then(Entry::list), effect),
-            Some(Kind::Stream) => streams::tell(out, old.and_then(Entry::stream), effect),
-            _ => tell_unordered(out, old, effect),
+            Some(Kind::List) => lists::propagate(out, old.and_then(Entry::list), effect),
+            Some(Kind::Stream) => streams::propagate(out, old.and_then(Entry::stream), effect),
+            _ => propagate_element_change(out, old, effect),
         },
     }
 }
 
-fn tell_edit(out: &mut About<'_>, old: Option<&Entry>, edit: &[u8]) {
+fn propagate_edit(out: &mut About<'_>, old: Option<&Entry>, edit: &[u8]) {
     let Some(commands) = old.and_then(|it| it.module()?.commands_for(edit)) else {
         return out.restate();
     };
@@ -86,8 +86,8 @@ fn kind_of(effect: &Effect<'_>) -> Option<Kind> {
     }
 }
 
-/// Tells a change of a hash, set or sorted set. For an effect without a command of its own, the key is sent whole.
-fn tell_unordered(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>) {
+/// Propagates a change of a hash, set or sorted set. For an effect without a command of its own, the key is sent whole.
+fn propagate_element_change(out: &mut About<'_>, old: Option<&Entry>, effect: &Effect<'_>) {
     match *effect {
         Effect::ElementSet {
             kind,

@@ -62,7 +62,7 @@ impl Gaps {
     }
 }
 
-pub(super) fn tell(out: &mut About<'_>, list: Option<ListView<'_>>, effect: &Effect<'_>) {
+pub(super) fn propagate(out: &mut About<'_>, list: Option<ListView<'_>>, effect: &Effect<'_>) {
     match (*effect, list) {
         (Effect::ElementSet { value, .. }, None) => out.join("RPUSH", &[value]),
         (Effect::ElementSet { element, value, .. }, Some(list)) => {

@@ -1,6 +1,6 @@
-//! Tells the changes of a partition as the commands that make them in Redis, for replicas that are Redis servers.
+//! Propagates the changes of a partition as the commands that make them in Redis, for replicas that are Redis servers.
 //!
-//! The log can't tell them: it names the elements of lists by position, not by index, and it lacks expiry, which a replica
+//! The log can't provide them: it names the elements of lists by position, not by index, and it lacks expiry, which a replica
 //! leaves to its master. So a partition that someone follows has a [`Tap`], which sees each effect together with the state
 //! before it. The commands go to the [`Outlet`]s when the partition is unlocked.
 
@@ -23,7 +23,7 @@ use crate::{ColdPage, ConsistencyMode, Entry, Partition, PartitionGuard};
 use commands::{About, Commands};
 use snapshot::Copying;
 
-pub use commands::{Payload, Told, put_argument};
+pub use commands::{EncodedSoFar, Payload, put_argument};
 pub use large::LargeKey;
 pub use outlet::{Broken, Cut, LoadError, Outlet};
 pub use snapshot::{KeyEncoder, Snapshot, Tally};
@@ -36,7 +36,7 @@ pub(crate) struct Tap {
     copies: Vec<Copying>,
     /// The changes since the partition was locked.
     pub commands: Commands,
-    /// Whether a request has been told in place of the effects that are being applied.
+    /// Whether a request has been propagated in place of the effects that are being applied.
     is_muted: bool,
 }
 
@@ -71,20 +71,20 @@ impl Partition {
         page.filter(|it| !it.is_lost() && !it.is_loaded())
     }
 
-    /// Tells a change of a key that is about to be applied.
+    /// Propagates a change of a key that is about to be applied.
     #[inline]
-    pub(crate) fn tell(&mut self, database: DatabaseId, effect: &Effect<'_>) {
+    pub(crate) fn propagate(&mut self, database: DatabaseId, effect: &Effect<'_>) {
         let Some(key) = effect.key() else { return };
         self.with_tap(|tap, partition| {
             tap.preserve(partition, database, key);
             if !tap.is_muted && !tap.commands.is_restated(database, key) {
                 let old = partition.entry(database, key);
-                keys::tell(&mut tap.commands.about(database, key), old, effect);
+                keys::propagate(&mut tap.commands.about(database, key), old, effect);
             }
         });
     }
 
-    /// Tells a request in place of its effects on a key, which must be all until [`Partition::end_verbatim`].
+    /// Propagates a request in place of its effects on a key, which must be all until [`Partition::end_verbatim`].
     pub fn begin_verbatim(&mut self, database: DatabaseId, key: &[u8], request: &[&[u8]]) {
         self.with_tap(|tap, _| {
             tap.is_muted = true;
@@ -100,7 +100,7 @@ impl Partition {
 
     /// Has a key sent whole, after changes that are about to be made.
     #[inline]
-    pub(crate) fn tell_whole(&mut self, database: DatabaseId, key: &[u8]) {
+    pub(crate) fn propagate_key(&mut self, database: DatabaseId, key: &[u8]) {
         self.with_tap(|tap, partition| {
             tap.preserve(partition, database, key);
             tap.commands.about(database, key).restate();
@@ -109,7 +109,7 @@ impl Partition {
 
     /// The same for all keys of a database.
     #[cold]
-    pub fn tell_all(&mut self, database: DatabaseId) {
+    pub fn propagate_database(&mut self, database: DatabaseId) {
         self.with_tap(|tap, partition| {
             let keyspace = partition.keyspace(database).into_iter();
             for entry in keyspace.flat_map(|keyspace| keyspace.iter()) {
@@ -119,7 +119,7 @@ impl Partition {
         });
     }
 
-    /// Ends everything that follows the partition, after a change that can't be told.
+    /// Ends everything that follows the partition, after a change that can't be propagated.
     pub fn break_tap(&mut self) {
         if let Some(tap) = self.observers.tap.take() {
             (tap.outlets.iter()).for_each(|outlet| outlet.end(Broken::Replaced));
@@ -155,7 +155,7 @@ impl Tap {
 impl PartitionGuard<'_> {
     /// Has the changes from now on go to an outlet.
     pub fn attach(&mut self, outlet: &Arc<Outlet>) {
-        let has_eventual = !self.merged().is_empty();
+        let has_eventual = !self.eventual_databases().is_empty();
         for subpartition in (self.subpartitions.all_mut())
             .filter(|subpartition| has_eventual || !subpartition.is_eventually_consistent())
         {
@@ -223,9 +223,9 @@ pub fn send_together(guards: &mut [PartitionGuard<'_>]) {
     }
 }
 
-/// Tells a change of a whole database that is about to be applied to all partitions of the node, which are these.
+/// Propagates a change of a whole database that is about to be applied to all partitions of the node, which are these.
 #[cold]
-pub fn tell_everywhere(
+pub fn propagate_to_all(
     guards: &mut [PartitionGuard<'_>],
     database: DatabaseId,
     effect: &Effect<'_>,

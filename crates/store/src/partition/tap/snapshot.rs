@@ -265,7 +265,7 @@ impl PartitionGuard<'_> {
                     .entry(database, key)
                     .is_some_and(|it| it.module_tag().is_some() || it.kind() == Kind::Stream)
                 {
-                    subpartition.tell_whole(database, key);
+                    subpartition.propagate_key(database, key);
                 }
             }
         }

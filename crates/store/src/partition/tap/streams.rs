@@ -35,7 +35,7 @@ pub(super) fn cold_to_tell<'a>(
     }
 }
 
-pub(super) fn tell(out: &mut About<'_>, stream: Option<StreamView<'_>>, effect: &Effect<'_>) {
+pub(super) fn propagate(out: &mut About<'_>, stream: Option<StreamView<'_>>, effect: &Effect<'_>) {
     let told = match (*effect, stream) {
         (Effect::ElementSet { element, value, .. }, _) => {
             add(out, stream, StreamId::from_bytes(element), value)
@@ -76,7 +76,7 @@ fn xadd<'f>(out: &mut About<'_>, id: StreamId, fields: impl Iterator<Item = &'f 
 }
 
 /// Adds all entries to a stream that has none at the replicas.
-pub(super) fn tell_entries(out: &mut About<'_>, stream: StreamView<'_>) {
+pub(super) fn propagate_entries(out: &mut About<'_>, stream: StreamView<'_>) {
     for (id, fields) in stream.entries(0..stream.len()) {
         xadd(out, id, fields);
     }
@@ -88,7 +88,7 @@ pub(super) fn tell_entries(out: &mut About<'_>, stream: StreamView<'_>) {
 }
 
 fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -> Option<()> {
-    // Replicas are not told of the receipts of idempotent adds, which a copy of the key lacks as well.
+    // Replicas do not get the receipts of idempotent adds, which a copy of the key lacks as well.
     let Some(attribute) = Attribute::decode(name) else {
         return Some(());
     };
@@ -160,7 +160,7 @@ fn unset(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8]) -> Option<()>
     Some(())
 }
 
-pub(super) fn tell_mark(out: &mut About<'_>, stream: StreamView<'_>) {
+pub(super) fn propagate_mark(out: &mut About<'_>, stream: StreamView<'_>) {
     if load(stream.cold_for_mark()).is_none() {
         return out.restate();
     }

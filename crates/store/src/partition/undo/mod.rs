@@ -88,7 +88,7 @@ impl Partition {
             !self.is_eventually_consistent() && found.is_some_and(|it| is_dispensable(it, effect));
         let creations = self.creations.pinned(database, hash);
         let live = if is_moved {
-            self.tell(database, &Effect::Delete { key });
+            self.propagate(database, &Effect::Delete { key });
             let removed = self.change(database, |keyspace, _| keyspace.remove(key, hash));
             removed.flatten()
         } else {

@@ -17,8 +17,8 @@ mod producers;
 mod ranges;
 mod reading;
 mod small;
+mod stamped_effects;
 mod stream;
-mod telling;
 pub(crate) mod undo;
 mod views;
 mod weight;
@@ -51,11 +51,11 @@ pub use producers::{Idempotence, Producers, Receipts};
 pub(crate) use ranges::Bounds;
 pub use reading::Slice;
 pub(crate) use small::{SavedElements, Small, SmallMut, can_be_small, packed};
+pub use stamped_effects::EncodedSoFar;
 pub use stream::{
     Attribute, ConsumerState, GroupState, PendingState, StreamId, StreamMark, StreamView,
     decode_fields, encode_fields,
 };
-pub use telling::Told;
 pub use views::{HashView, Score, SetView, SortedSetView};
 pub use weight::Weighed;
 

@@ -5,7 +5,7 @@ use coterie_protocol::{DatabaseId, Stamp};
 use super::known::Known;
 use super::{Context, KeyState};
 use crate::effect::{Effect, Kind, encode_database, encode_stamp};
-use crate::value::collection::{Slice, Told};
+use crate::value::collection::{EncodedSoFar, Slice};
 use crate::value::entry::Entry;
 use crate::value::module;
 use crate::value::register::Content;
@@ -36,7 +36,7 @@ impl KeyState {
 /// collection.
 pub(crate) fn encode_slice(
     (database, entry): (DatabaseId, &Entry),
-    told: &mut Option<Told>,
+    told: &mut Option<EncodedSoFar>,
     (slice, context): (Slice, Context),
     out: &mut Vec<u8>,
 ) -> bool {

@@ -53,7 +53,7 @@ fn read(engine: &Engine, mark: &mut Mark) -> String {
 
 fn read_in(engine: &Engine, scope: &Scope, mark: &mut Mark) -> String {
     let slice =
-        MergedReader::open(engine, &[(PARTITION, *mark)]).read(engine, scope, LogOffset::MAX);
+        EventualReader::open(engine, &[(PARTITION, *mark)]).read(engine, scope, LogOffset::MAX);
     let mut words = vec!["lost".to_owned(); slice.lost.len()];
     for state in slice.states {
         *mark = state.mark;
@@ -126,13 +126,13 @@ fn consumers_get_merged_values_and_resume_elsewhere_from_the_watermark() {
 
 #[test]
 fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
-    for (merged_databases, outcome) in [(0, ""), (1, "lost")] {
+    for (count, outcome) in [(0, ""), (1, "lost")] {
         let directory = tempfile::tempdir().unwrap();
         let (engine, mut modes) = (open(directory.path()), Vec::new());
         engine.begin_linearizable(false);
         engine.join(PARTITION, coterie_protocol::Epoch(1));
         Modes {
-            merged: Databases::first(merged_databases),
+            eventual_databases: Databases::first(count),
             ..Modes::default()
         }
         .encode(&mut modes);

@@ -12,7 +12,7 @@ use crate::value::register::Content;
 
 /// Progress of encoding a collection in slices.
 #[derive(Default)]
-pub struct Told {
+pub struct EncodedSoFar {
     elements: Through,
     attributes: Through,
 }
@@ -39,9 +39,9 @@ impl Default for Place {
 
 /// Appends the effect that sets an element, or deletes it if there is no value. The parameters are kind and
 /// key, element, value, expiry and output.
-type Tell = fn((Kind, &[u8]), &[u8], Option<&[u8]>, Option<u64>, &mut Vec<u8>);
+type Encode = fn((Kind, &[u8]), &[u8], Option<&[u8]>, Option<u64>, &mut Vec<u8>);
 
-fn tell_element(
+fn encode_element(
     (kind, key): (Kind, &[u8]),
     element: &[u8],
     value: Option<&[u8]>,
@@ -66,7 +66,7 @@ fn tell_element(
     effect.encode(out);
 }
 
-fn tell_attribute(
+fn encode_attribute(
     (_, key): (Kind, &[u8]),
     name: &[u8],
     value: Option<&[u8]>,
@@ -81,16 +81,16 @@ fn tell_attribute(
 }
 
 /// Appends the stamped effects that reproduce an element's register.
-fn tell_register(
+fn encode_register(
     name: (Kind, &[u8]),
     (entry, is_hidden): (&Entry, bool),
-    tell: Tell,
+    encode: Encode,
     out: &mut Vec<u8>,
 ) {
     let element = entry.key();
     let mut write = |stamp, value| {
         encode_stamp(stamp, out);
-        tell(name, element, value, entry.expire_at(), out);
+        encode(name, element, value, entry.expire_at(), out);
     };
     let Some(metadata) = entry.metadata() else {
         let has_value = !is_hidden || entry.expire_at().is_some();
@@ -123,10 +123,10 @@ fn is_enough(slice: &mut Slice, entry: &Entry) -> bool {
 impl Collection {
     /// Appends the stamped effects that reproduce the whole collection.
     pub fn encode_state(&self, key: &[u8], out: &mut Vec<u8>) {
-        self.encode_all((self.kind, key), tell_element, out);
+        self.encode_all((self.kind, key), encode_element, out);
         self.encode_trims(key, out);
         if let Some(attributes) = &self.attributes {
-            attributes.encode_all((self.kind, key), tell_attribute, out);
+            attributes.encode_all((self.kind, key), encode_attribute, out);
         }
     }
 
@@ -134,16 +134,16 @@ impl Collection {
     pub fn encode_slice(
         &self,
         key: &[u8],
-        told: &mut Told,
+        so_far: &mut EncodedSoFar,
         slice: Slice,
         out: &mut Vec<u8>,
     ) -> bool {
         let name = (self.kind, key);
-        if self.encode_some(name, &mut told.elements, slice, tell_element, out) {
+        if self.encode_some(name, &mut so_far.elements, slice, encode_element, out) {
             return true;
         }
         if let Some(attributes) = &self.attributes
-            && attributes.encode_some(name, &mut told.attributes, slice, tell_attribute, out)
+            && attributes.encode_some(name, &mut so_far.attributes, slice, encode_attribute, out)
         {
             return true;
         }
@@ -158,13 +158,13 @@ impl Collection {
         }
     }
 
-    fn encode_all(&self, name: (Kind, &[u8]), tell: Tell, out: &mut Vec<u8>) {
+    fn encode_all(&self, name: (Kind, &[u8]), encode: Encode, out: &mut Vec<u8>) {
         let Some(history) = &self.history else {
             return;
         };
         let shown = self.elements.iter().map(|entry| (entry, false));
         for entry in shown.chain(history.hidden().iter().map(|entry| (entry, true))) {
-            tell_register(name, entry, tell, out);
+            encode_register(name, entry, encode, out);
         }
     }
 
@@ -173,7 +173,7 @@ impl Collection {
         name: (Kind, &[u8]),
         through: &mut Through,
         slice: Slice,
-        tell: Tell,
+        encode: Encode,
         out: &mut Vec<u8>,
     ) -> bool {
         let Some(history) = &self.history else {
@@ -181,12 +181,12 @@ impl Collection {
         };
         let has_table = matches!(self.elements, Elements::Table(_));
         if *through.is_together.get_or_insert(has_table) {
-            return self.encode_together(name, &mut through.shown, slice, tell, out);
+            return self.encode_together(name, &mut through.shown, slice, encode, out);
         }
         if let Some(from) = through.shown.0 {
             let mut left = slice;
             through.shown.0 = self.elements.walk(from, |entry| {
-                tell_register(name, (entry, false), tell, out);
+                encode_register(name, (entry, false), encode, out);
                 is_enough(&mut left, entry)
             });
             if through.shown.0.is_some() {
@@ -196,7 +196,7 @@ impl Collection {
         if let Some(from) = through.hidden.0 {
             let mut left = slice;
             through.hidden.0 = walk_table(history.hidden(), from, |entry| {
-                tell_register(name, (entry, true), tell, out);
+                encode_register(name, (entry, true), encode, out);
                 is_enough(&mut left, entry)
             });
         }
@@ -210,7 +210,7 @@ impl Collection {
         name: (Kind, &[u8]),
         place: &mut Place,
         slice: Slice,
-        tell: Tell,
+        encode: Encode,
         out: &mut Vec<u8>,
     ) -> bool {
         let (Some(history), Some(from)) = (&self.history, place.0) else {
@@ -235,7 +235,7 @@ impl Collection {
                     .0
                     .is_some_and(|end| place_in_table(table, entry.key()) >= end);
                 if !is_behind {
-                    tell_register(name, (entry, is_hidden), tell, out);
+                    encode_register(name, (entry, is_hidden), encode, out);
                 }
                 is_behind
             });

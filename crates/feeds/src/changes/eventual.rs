@@ -37,7 +37,7 @@ pub struct Mark {
 impl Mark {
     /// Returns the mark of a locked partition's present state.
     pub fn now(engine: &Engine, guard: &mut PartitionGuard<'_>) -> Mark {
-        if guard.merged().is_empty() {
+        if guard.eventual_databases().is_empty() {
             return Mark::default();
         }
         let shown = guard.mode();
@@ -101,7 +101,7 @@ pub(crate) struct State {
 }
 
 #[derive(Default, Debug)]
-pub(crate) struct MergedSlice {
+pub(crate) struct EventualSlice {
     pub states: Vec<State>,
     /// The partitions that need a reset.
     pub lost: Vec<PartitionId>,
@@ -117,24 +117,29 @@ fn is_wanted(scope: &Scope, (_, database, key): &Name) -> bool {
 
 /// A reader of some partitions, of which this node must be a replica.
 #[derive(Default)]
-pub(crate) struct MergedReader {
+pub(crate) struct EventualReader {
     log: Option<TailReader>,
     marks: BTreeMap<PartitionId, Mark>,
     /// With whether the last change was an expiry. The log is read on only when all are delivered.
     changed: BTreeMap<Name, bool>,
     /// Marks that hold once the log is read up to an offset.
     coming: (LogOffset, Vec<(PartitionId, Mark)>),
-    slice: MergedSlice,
+    slice: EventualSlice,
 }
 
-impl MergedReader {
+impl EventualReader {
     /// Blocks.
-    pub fn open(engine: &Engine, marks: &[(PartitionId, Mark)]) -> MergedReader {
-        let (mut reader, log) = (MergedReader::default(), engine.log());
+    pub fn open(engine: &Engine, marks: &[(PartitionId, Mark)]) -> EventualReader {
+        let (mut reader, log) = (EventualReader::default(), engine.log());
         let is_kept = |offset: &LogOffset| offset.segment() >= log.oldest().segment();
         for &(partition, mark) in marks.iter().filter(|it| it.1 != Mark::default()) {
             let own = Some(mark.offset()).filter(|it| mark.run == run_of(engine) && is_kept(it));
-            let indexed = || engine.store().lock(partition).merged_after(mark.watermark);
+            let indexed = || {
+                engine
+                    .store()
+                    .lock(partition)
+                    .eventual_changes_after(mark.watermark)
+            };
             match own.or_else(indexed).unwrap_or(LogOffset::new(1, 0)) {
                 from if is_kept(&from) => {
                     _ = reader
@@ -150,7 +155,7 @@ impl MergedReader {
     }
 
     /// Returns the states of the next keys that have changed in the log up to a limit. Blocks.
-    pub fn read(&mut self, engine: &Engine, scope: &Scope, limit: LogOffset) -> MergedSlice {
+    pub fn read(&mut self, engine: &Engine, scope: &Scope, limit: LogOffset) -> EventualSlice {
         let has_more = !self.changed.is_empty() || self.scan(engine, limit);
         let offset = self
             .log
@@ -189,7 +194,7 @@ impl MergedReader {
         if self.changed.is_empty() {
             self.refresh(engine, offset);
         }
-        MergedSlice {
+        EventualSlice {
             has_more: has_more || !self.changed.is_empty(),
             ..std::mem::take(&mut self.slice)
         }
