@@ -18,7 +18,7 @@ use coterie_executor::distributed::resolve_abandoned;
 use coterie_executor::node::Node;
 use coterie_feeds::{changes, regions};
 use coterie_protocol::NodeId;
-use coterie_replication::wire::linearizable::LEASE;
+use coterie_replication::wire::leases::LEASE;
 use coterie_replication::{Replication, Task};
 use coterie_server::forwarded::Executors;
 use tokio::runtime::{Builder, Runtime};

@@ -14,7 +14,7 @@ const GROUPED: u64 = SINCE_GROUPS | 1 << INCARNATION_BITS;
 
 /// The time in which one node leads a partition: a counter, and the leader's incarnation in the low bits, so that no two nodes
 /// lead in the same term. Later terms are larger.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term(u64);
 
 impl Term {

@@ -18,7 +18,7 @@ use coterie_executor::upgrade;
 use coterie_feeds::{changes, regions};
 use coterie_protocol::{ClusterId, NodeId};
 use coterie_replication::linearizable::term_ends;
-use coterie_replication::wire::linearizable::LEASE;
+use coterie_replication::wire::leases::LEASE;
 use coterie_server::forwarded::Executors;
 use coterie_server::native::NativeClients;
 

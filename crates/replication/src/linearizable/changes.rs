@@ -10,7 +10,7 @@ use coterie_protocol::{NodeId, PartitionId};
 
 use crate::Replication;
 use crate::peers::{OWN, Peer};
-use crate::wire::linearizable::Fitness;
+use crate::wire::leases::Fitness;
 
 /// The previous leader of a partition, if it is still a member, and why this node has replaced it.
 pub(crate) type Succession = (Option<NodeId>, &'static str);

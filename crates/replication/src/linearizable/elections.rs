@@ -13,6 +13,8 @@
 //! In a handover (`moves.rs`), the leader steps down and sends [`Ask::Lead`] itself. The term that it has given up is called
 //! `released`, and voters need not wait for its lease to expire. In a failover, `released` is zero.
 
+use crate::routes::Routes;
+use coterie_protocol::Incarnation;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +38,7 @@ use super::leaderless::Leaderless;
 use super::out_of_sync::OutOfSync;
 use crate::Replication;
 use crate::peers::{OWN, Peer};
-use crate::wire::linearizable::{Answer, Ask, Claim, Vacancy};
+use crate::wire::elections::{Answer, Ask, Candidacy, Claim, Leadership, Vacancy};
 
 /// How often it is looked whether a partition has no leader.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -56,15 +58,15 @@ const STRAGGLERS_WITHIN: Duration = Duration::from_millis(20);
 /// This node's state as a candidate and as a voter.
 #[derive(Default)]
 pub(crate) struct Elections {
-    /// Partitions that this node was asked to lead, each with its released term.
-    advised: Mutex<Vec<(PartitionId, Term)>>,
+    /// Partitions that this node was asked to lead.
+    advised: Mutex<Vec<Vacancy>>,
     wake: Notify,
     /// Where the log was, and where a while before; since when.
     log: Mutex<Option<(Instant, LogOffset, LogOffset)>>,
     /// The last epoch in which this node announced what it leads.
     announced_epoch: AtomicU64,
     /// Terms that have begun, as the entries of the next [`Ask::Leading`].
-    pub unannounced: Mutex<Vec<(PartitionId, u64, u64)>>,
+    pub unannounced: Mutex<Vec<Leadership>>,
     pub recent_votes: Mutex<HashMap<PartitionId, RecentVotes>>,
     /// The latest term by which a replica has deposed this node. That replica may be too slow to take part in the next election.
     deposed_by: Mutex<HashMap<PartitionId, Term>>,
@@ -73,8 +75,8 @@ pub(crate) struct Elections {
 }
 
 impl Elections {
-    /// Has this node try to lead partitions, whose leaders have given up these terms.
-    pub(crate) fn advise(&self, partitions: impl Iterator<Item = (PartitionId, Term)>) {
+    /// Has this node try to lead partitions.
+    pub(crate) fn advise(&self, partitions: impl IntoIterator<Item = Vacancy>) {
         self.advised.lock().extend(partitions);
         self.wake.notify_one();
     }
@@ -127,45 +129,31 @@ pub async fn run(replication: Arc<Replication>) {
         replication.review_lacking();
         replication.note_leaderless();
         let advised = std::mem::take(&mut *replication.linearizable.elections.advised.lock());
-        let (handovers, failovers): (Vec<_>, Vec<_>) = advised
-            .into_iter()
-            .partition(|(_, released)| *released > Term::ZERO);
+        let (handovers, failovers): (Vec<_>, Vec<_>) =
+            advised.into_iter().partition(|it| it.released > Term::ZERO);
         // Tried until a later term begins: others refuse this node while it is an epoch behind.
         handed_over.extend(
             handovers
                 .into_iter()
-                .map(|(partition, released)| (partition, (released, Instant::now()))),
+                .map(|it| (it.partition, (it, Instant::now()))),
         );
         let leaders = &replication.linearizable.leaders;
-        handed_over.retain(|partition, (released, asked_at)| {
-            leaders.term(*partition) <= *released && asked_at.elapsed() < replication.taken_within()
+        handed_over.retain(|partition, (vacancy, asked_at)| {
+            leaders.term(*partition) <= vacancy.released
+                && asked_at.elapsed() < replication.taken_within()
         });
         // Nobody has to be waited for where the leader has given up.
-        replication
-            .campaign(
-                handed_over
-                    .iter()
-                    .map(|(partition, (released, _))| (*partition, *released))
-                    .collect(),
-            )
-            .await;
+        let released = handed_over.values().map(|(vacancy, _)| *vacancy);
+        replication.campaign(released.collect()).await;
         let vacant = replication.vacant().into_iter();
         if vacant.len() > 0 {
             looks_left = CALM_AFTER;
         }
-        let vacant = vacant.map(|partition| (partition, Term::ZERO));
+        let vacant = vacant.map(Vacancy::after_failure);
         replication
             .campaign(failovers.into_iter().chain(vacant).collect())
             .await;
     }
-}
-
-/// Encodes partitions and the terms that their leaders have given up.
-pub(crate) fn vacancies(partitions: &[(PartitionId, Term)]) -> Vec<Vacancy> {
-    let partitions = partitions.iter();
-    partitions
-        .map(|(partition, released)| (*partition, released.to_bits()))
-        .collect()
 }
 
 /// The answers to a pre-vote or vote, by partition: each voter's bit, and its claim.
@@ -245,73 +233,84 @@ impl Replication {
         vacant
     }
 
-    /// Holds a pre-vote for partitions, each given with its released term. Then it asks for votes where this node is the most
-    /// up to date of a majority, and elsewhere asks the more up-to-date replica to lead (R3).
-    async fn campaign(self: &Arc<Self>, mut vacant: Vec<(PartitionId, Term)>) {
+    /// Holds a pre-vote. Then it asks for votes where this node is the most up to date of a majority, and elsewhere asks the
+    /// more up-to-date replica to lead (R3).
+    async fn campaign(self: &Arc<Self>, mut vacant: Vec<Vacancy>) {
         vacant.sort_unstable();
-        vacant.dedup_by_key(|(partition, _)| *partition);
+        vacant.dedup_by_key(|it| it.partition);
         let Some(own) = self.incarnation().filter(|_| !vacant.is_empty()) else {
             return;
         };
         let routes = self.routes();
-        let epoch = routes.epoch;
-        let mut claims = Claims::new();
         let is_for_all = vacant.len() == routes.topology.placements.len();
-        vacant.retain(|(partition, released)| {
-            let is_member = routes.route(*partition).sets().all() & OWN != 0;
-            let claim = self.would_vote(*partition, own, *released);
-            let claim = claim.filter(|_| is_member);
-            claims.extend(claim.map(|claim| (*partition, vec![(OWN, claim)])));
-            claim.is_some()
-        });
-        let ask = Ask::Standing {
-            epoch,
-            partitions: vacancies(&vacant),
-        };
-        let partitions: Vec<PartitionId> = vacant.iter().map(|(partition, _)| *partition).collect();
-        self.ask_all(&partitions, &ask, &mut claims).await;
+        let claims = self.hold_pre_vote(&routes, own, &mut vacant).await;
         let group = self.group_choice(&claims);
         if group.is_some() && !is_for_all {
             // A group is elected for all partitions or none (G2).
-            let all = self.engine.store().ids().map(|id| (id, Term::ZERO));
+            let all = self.engine.store().ids().map(Vacancy::after_failure);
             // For the next look: waking it would make a busy loop of an election that can't succeed.
             return self.linearizable.elections.advised.lock().extend(all);
         }
-        let mut terms = Vec::new();
-        let mut better: BTreeMap<NodeSet, Vec<(PartitionId, Term)>> = BTreeMap::new();
-        for (partition, released) in vacant {
-            match group.unwrap_or_else(|| self.partition_choice(partition, &claims)) {
-                Choice::Wait => {}
-                Choice::Best(OWN, _) => {
-                    terms.push((
-                        partition,
-                        self.last_vote(partition, &claims).next(own),
-                        released,
-                    ));
-                }
-                Choice::Best(node, _) => {
-                    better.entry(node).or_default().push((partition, released));
-                }
+        let mut by_best: BTreeMap<NodeSet, Vec<Vacancy>> = BTreeMap::new();
+        for vacancy in vacant {
+            let choice = group.unwrap_or_else(|| self.partition_choice(vacancy.partition, &claims));
+            if let Choice::Best(node, _) = choice {
+                by_best.entry(node).or_default().push(vacancy);
             }
         }
-        for (node, partitions) in better {
-            let ask = Ask::Lead {
-                partitions: vacancies(&partitions),
-            };
-            self.send_to(node, &ask);
+        let wanted = by_best.remove(&OWN).unwrap_or_default();
+        for (node, partitions) in by_best {
+            self.send_to(node, &Ask::Lead { partitions });
         }
-        if terms.len() == routes.topology.placements.len()
-            && (group.is_some() || routes.wants_group())
-        {
-            let last_votes = terms
-                .iter()
-                .map(|(partition, ..)| self.last_vote(*partition, &claims));
-            let common = last_votes.max().unwrap_or(Term::ZERO).next_grouped(own);
-            terms.iter_mut().for_each(|(_, term, _)| *term = common);
+        if !wanted.is_empty() {
+            let is_group = wanted.len() == routes.topology.placements.len()
+                && (group.is_some() || routes.wants_group());
+            let candidacies = self.choose_terms(own, &wanted, &claims, is_group);
+            self.collect_votes(candidacies, claims).await;
         }
-        if !terms.is_empty() {
-            self.collect_votes(&terms, claims).await;
-        }
+    }
+
+    /// Returns the replicas' claims. Drops the partitions for which this node would not even vote for itself.
+    async fn hold_pre_vote(
+        &self,
+        routes: &Routes,
+        own: Incarnation,
+        vacant: &mut Vec<Vacancy>,
+    ) -> Claims {
+        let mut claims = Claims::new();
+        vacant.retain(|it| {
+            let is_member = routes.route(it.partition).sets().all() & OWN != 0;
+            let claim = self.would_vote(*it, own).filter(|_| is_member);
+            claims.extend(claim.map(|claim| (it.partition, vec![(OWN, claim)])));
+            claim.is_some()
+        });
+        let ask = Ask::Standing {
+            epoch: routes.epoch,
+            partitions: vacant.clone(),
+        };
+        let partitions = Vec::from_iter(vacant.iter().map(|it| it.partition));
+        self.ask_all(&partitions, &ask, &mut claims).await;
+        claims
+    }
+
+    /// Chooses terms after all that the replicas have voted in. The partitions of a group share one.
+    fn choose_terms(
+        &self,
+        own: Incarnation,
+        vacant: &[Vacancy],
+        claims: &Claims,
+        is_group: bool,
+    ) -> Vec<Candidacy> {
+        let last_vote = |it: &Vacancy| self.last_vote(it.partition, claims);
+        let common = is_group.then(|| {
+            let latest = vacant.iter().map(last_vote).fold(Term::ZERO, Term::max);
+            latest.next_grouped(own)
+        });
+        let candidacy = |vacancy: &Vacancy| Candidacy {
+            vacancy: *vacancy,
+            term: common.unwrap_or_else(|| last_vote(vacancy).next(own)),
+        };
+        vacant.iter().map(candidacy).collect()
     }
 
     /// Returns the latest term that a replica has voted in. The answers may leave out those of this node.
@@ -330,35 +329,28 @@ impl Replication {
         (voted_terms.chain(deposed_by)).fold(own_vote, Term::max)
     }
 
-    /// Collects votes, and begins the terms in which this node has a majority and is the most up to date of it (R3). `terms`
-    /// has each partition with its new term and its released one. `pre_votes` has the answers to the pre-vote.
+    /// Collects votes, and begins the terms in which this node has a majority and is the most up to date of it (R3).
     async fn collect_votes(
         self: &Arc<Self>,
-        terms: &[(PartitionId, Term, Term)],
+        mut candidacies: Vec<Candidacy>,
         mut pre_votes: Claims,
     ) {
-        tracing::debug!(count = terms.len(), "requesting votes for partitions");
+        tracing::debug!(count = candidacies.len(), "requesting votes for partitions");
         let mut synced = LogOffset::ZERO;
         let mut claims = Claims::new();
-        for &(partition, term, released) in terms {
-            if let Some((claim, vote_end)) = self.vote_for(partition, term, released) {
-                claims.insert(partition, vec![(OWN, claim)]);
-                synced = synced.max(vote_end);
-            }
-        }
         // Others are asked only for the terms in which this node has voted for itself.
-        let terms: Vec<_> = (terms.iter().copied())
-            .filter(|(partition, ..)| claims.contains_key(partition))
-            .collect();
-        let partitions: Vec<PartitionId> = terms.iter().map(|(partition, ..)| *partition).collect();
+        candidacies.retain(|it| {
+            let Some((claim, vote_end)) = self.vote_for(*it) else {
+                return false;
+            };
+            claims.insert(it.vacancy.partition, vec![(OWN, claim)]);
+            synced = synced.max(vote_end);
+            true
+        });
+        let partitions = Vec::from_iter(candidacies.iter().map(|it| it.vacancy.partition));
         let ask = Ask::Vote {
             epoch: self.routes().epoch,
-            terms: terms
-                .iter()
-                .map(|(partition, term, released)| {
-                    ((*partition, released.to_bits()), term.to_bits())
-                })
-                .collect(),
+            candidacies: candidacies.clone(),
         };
         let log = self.engine.log().clone();
         // A vote counts only once it is durable (R2). This node syncs its own while it waits for the others.
@@ -368,7 +360,8 @@ impl Replication {
         );
         let group = self.group_choice(&claims);
         let mut won = Vec::new();
-        for (partition, term, released) in terms {
+        for Candidacy { vacancy, term } in candidacies {
+            let partition = vacancy.partition;
             let choice = group.unwrap_or_else(|| self.partition_choice(partition, &claims));
             let answers = claims.entry(partition).or_default();
             // The start record also carries what the replicas lack whose votes are still in flight.
@@ -379,7 +372,8 @@ impl Replication {
                     after: own_position(answers),
                     behind: behind(answers),
                 };
-                let succession = self.succession(partition, (takeover.after.term, released));
+                let succession =
+                    self.succession(partition, (takeover.after.term, vacancy.released));
                 won.push((term, (takeover, succession)));
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use coterie_disk::wal::LogOffset;
 use tokio::time::Instant;
 
-use crate::wire::linearizable::Fitness;
+use crate::wire::leases::Fitness;
 use crate::{Peer, Peers};
 
 /// Lag that a follower may have, besides its round trip.

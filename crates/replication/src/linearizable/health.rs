@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::Replication;
 use crate::peers::{OWN, Peer};
-use crate::wire::linearizable::{Fitness, Health};
+use crate::wire::leases::{Fitness, Health};
 
 /// The shortest round trip of this time counts, since pings wait behind large frames.
 const WINDOW: Duration = Duration::from_secs(1);

@@ -27,7 +27,7 @@ use crate::Replication;
 use crate::peers::staleness::TopologyReport;
 use crate::peers::{OWN, Peer};
 use crate::routes::Routes;
-use crate::wire::linearizable::{Health, LEASE, Renewal};
+use crate::wire::leases::{Health, LEASE, Renewal};
 
 /// Interval of the heartbeats to nodes that share no partition with this one. They only use its figures of health.
 const OTHERS_TOLD_EVERY: Duration = Duration::from_secs(5);

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::commit::barrier::Barrier;
 use crate::peers::{OWN, Peer};
-use crate::wire::linearizable::{Answer, Ask};
+use crate::wire::elections::{Answer, Ask, Closing};
 use crate::{Quorum, Replication};
 
 /// How often it is looked whether a database has to change over.
@@ -408,13 +408,17 @@ impl Replication {
 
 /// Returns the request to take no writes of databases.
 fn closing(epoch: Epoch, databases: &[(&Due, Databases)]) -> Ask {
-    let databases = databases.iter().map(|(due, databases)| {
+    let closings = databases.iter().map(|(due, databases)| {
         let mut bytes = Vec::new();
         databases.encode(&mut bytes);
-        (due.partition, due.term.to_bits(), bytes)
+        Closing {
+            partition: due.partition,
+            term: due.term,
+            databases: bytes,
+        }
     });
     Ask::Close {
         epoch,
-        databases: databases.collect(),
+        closings: closings.collect(),
     }
 }

@@ -14,11 +14,11 @@ use coterie_engine::Engine;
 use coterie_protocol::{Epoch, PartitionId};
 use tokio::time::Instant;
 
-use super::elections::vacancies;
 use super::group::FIRST;
 use crate::peers::{OWN, Peer};
 use crate::routes::Route;
-use crate::wire::linearizable::{Ask, Fitness};
+use crate::wire::elections::{Ask, Vacancy};
+use crate::wire::leases::Fitness;
 use crate::{Quorum, Replication, Routes};
 
 /// How often it is looked whether a replica is in sync.
@@ -203,7 +203,7 @@ impl Replication {
     pub(crate) async fn sync_with(&self, node: NodeSet) {
         let nothing = Ask::Vote {
             epoch: self.routes().epoch,
-            terms: Vec::new(),
+            candidacies: Vec::new(),
         };
         let (peers, log) = (self.peers.all(), self.engine.log());
         let peer = peers.iter().find(|peer| peer.bit() == node);
@@ -263,11 +263,15 @@ impl Replication {
         if to == OWN {
             kept.append(&mut next);
         }
+        let vacancy = |&(partition, released): &(PartitionId, Term)| Vacancy {
+            partition,
+            released,
+        };
         if !kept.is_empty() {
-            self.linearizable.elections.advise(kept.into_iter());
+            self.linearizable.elections.advise(kept.iter().map(vacancy));
         }
         if !next.is_empty() {
-            let partitions = vacancies(&next);
+            let partitions = next.iter().map(vacancy).collect();
             self.send_to(to, &Ask::Lead { partitions });
             self.report_handover(to, &next);
         }

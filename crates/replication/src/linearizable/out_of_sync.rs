@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 use crate::Replication;
 use crate::peers::Peer;
-use crate::wire::linearizable::{Ask, ReplicaStatus};
+use crate::wire::elections::Ask;
+use crate::wire::linearizable::ReplicaStatus;
 
 /// A replica is reported if it is out of sync at two checks in a row, since each one is for a moment in every election.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -20,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The replicas that were out of sync at the last check, with the terms that they had voted in.
 pub(crate) struct OutOfSync {
     looked_at: Instant,
-    replicas: Vec<(PartitionId, u64)>,
+    replicas: Vec<(PartitionId, Term)>,
 }
 
 impl OutOfSync {
@@ -44,7 +45,7 @@ impl OutOfSync {
             .filter(|id| replication.holds(*id) && !store.voted_term(*id).1);
         let out_of_sync = followed.filter_map(|id| {
             let replica = replication.engine.replica_of(id);
-            (replica.state() == State::OutOfSync).then(|| (id, replica.voted_term().to_bits()))
+            (replica.state() == State::OutOfSync).then(|| (id, replica.voted_term()))
         });
         let mut replicas = std::mem::replace(&mut self.replicas, out_of_sync.collect());
         replicas.retain(|replica| self.replicas.binary_search(replica).is_ok());

@@ -7,7 +7,7 @@ use coterie_protocol::PartitionId;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use crate::wire::linearizable::Fitness;
+use crate::wire::leases::Fitness;
 use crate::{Peer, Replication};
 
 /// One and a half intervals of lease requests. A false alarm only costs a sync.

@@ -13,7 +13,7 @@ use super::changes::Succession;
 use crate::Replication;
 use crate::commit::barrier::Barrier;
 use crate::peers::Peer;
-use crate::wire::linearizable::Ask;
+use crate::wire::elections::{Ask, Leadership};
 
 /// Interval at which a start that is not committed yet is checked against the topology.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -124,21 +124,25 @@ impl Replication {
     async fn announce_starts(self: &Arc<Self>) {
         let unannounced = &self.linearizable.elections.unannounced;
         tokio::task::yield_now().await;
-        let terms = std::mem::take(&mut *unannounced.lock());
-        if !terms.is_empty() {
+        let leaderships = std::mem::take(&mut *unannounced.lock());
+        if !leaderships.is_empty() {
             self.linearizable.leases.wanted.notify_one();
-            self.broadcast(&Ask::Leading { terms });
+            self.broadcast(&Ask::Leading { leaderships });
         }
         self.report_successions();
     }
 
-    /// Returns the entry of [`Ask::Leading`] for a partition that this node leads: the partition, its term, and the agreed epoch.
-    fn leading(&self, partition: PartitionId) -> (PartitionId, u64, u64) {
+    /// Returns the entry of [`Ask::Leading`] for a partition that this node leads.
+    fn leading(&self, partition: PartitionId) -> Leadership {
         let (routes, leaders) = (self.routes(), &self.linearizable.leaders);
         let is_agreed = self.suits_topology(partition);
         let epoch = if is_agreed { routes.epoch } else { Epoch(0) };
         leaders.agreed(partition, epoch);
-        (partition, leaders.term(partition).to_bits(), epoch.0)
+        Leadership {
+            partition,
+            term: leaders.term(partition),
+            agreed: epoch,
+        }
     }
 
     fn all_leading(&self) -> Ask {
@@ -146,7 +150,7 @@ impl Replication {
         let led = routes.partitions().map(|(partition, _)| partition);
         let led = led.filter(|partition| self.linearizable.leaders.is_ready(*partition));
         Ask::Leading {
-            terms: led.map(|partition| self.leading(partition)).collect(),
+            leaderships: led.map(|partition| self.leading(partition)).collect(),
         }
     }
 

@@ -12,7 +12,9 @@ use coterie_disk::wal::LogOffset;
 use coterie_protocol::{Epoch, Incarnation, PartitionId};
 
 use crate::Replication;
-use crate::wire::linearizable::{Answer, Ask, Claim, Vacancy, VoteReply};
+use crate::wire::elections::{
+    Answer, Ask, Candidacy, Claim, Closing, Leadership, Vacancy, VoteReply,
+};
 
 impl Replication {
     fn exists(&self, partition: PartitionId) -> bool {
@@ -60,12 +62,8 @@ impl Replication {
     }
 
     /// Answers a pre-vote, and changes nothing. Returns the claim that this node would vote with; `None` if it would refuse.
-    pub(crate) fn would_vote(
-        &self,
-        partition: PartitionId,
-        to: Incarnation,
-        released: Term,
-    ) -> VoteReply {
+    pub(crate) fn would_vote(&self, vacancy: Vacancy, to: Incarnation) -> VoteReply {
+        let (partition, released) = (vacancy.partition, vacancy.released);
         let own = self
             .incarnation()
             .filter(|_| self.may_lead(partition, to, released))?;
@@ -90,12 +88,9 @@ impl Replication {
 
     /// Votes in a term, after which the replica accepts no changes of earlier ones. Returns its claim, and the WAL offset that
     /// must be synced before that is sent (R2).
-    pub(crate) fn vote_for(
-        &self,
-        partition: PartitionId,
-        term: Term,
-        released: Term,
-    ) -> Option<(Claim, LogOffset)> {
+    pub(crate) fn vote_for(&self, candidacy: Candidacy) -> Option<(Claim, LogOffset)> {
+        let Candidacy { vacancy, term } = candidacy;
+        let (partition, released) = (vacancy.partition, vacancy.released);
         let to = term.leader();
         let own = self
             .incarnation()
@@ -148,41 +143,31 @@ impl Replication {
         };
         match ask {
             Ask::Standing { epoch, partitions } => {
-                let claims = partitions.into_iter().map(|(partition, released)| {
-                    let pre_vote = || self.would_vote(partition, asker, Term::from_bits(released));
-                    self.is_up_to_date(partition, epoch)
-                        .then(pre_vote)
-                        .flatten()
+                let claims = partitions.into_iter().map(|vacancy| {
+                    let is_known = self.is_up_to_date(vacancy.partition, epoch);
+                    is_known.then(|| self.would_vote(vacancy, asker))?
                 });
                 reply(Answer::Standings(claims.collect()));
             }
-            Ask::Vote { epoch, terms } => {
-                let (claims, votes_end) = self.vote_for_all(asker, epoch, terms);
+            Ask::Vote { epoch, candidacies } => {
+                let (claims, votes_end) = self.vote_for_all(asker, epoch, candidacies);
                 tokio::spawn(async move {
                     // A vote is synced before it is sent, whatever the durability (R2).
                     replication.engine.log().wait_until_synced(votes_end).await;
                     reply(Answer::Standings(claims));
                 });
             }
-            Ask::Lead { partitions } => {
-                if !self
-                    .linearizable
-                    .symptoms
-                    .is_stopping
-                    .load(Ordering::Acquire)
-                {
-                    let known = partitions
-                        .into_iter()
-                        .filter(|(partition, _)| self.exists(*partition));
-                    self.linearizable.elections.advise(
-                        known.map(|(partition, released)| (partition, Term::from_bits(released))),
-                    );
+            Ask::Lead { mut partitions } => {
+                let symptoms = &self.linearizable.symptoms;
+                if !symptoms.is_stopping.load(Ordering::Acquire) {
+                    partitions.retain(|it| self.exists(it.partition));
+                    self.linearizable.elections.advise(partitions);
                 }
                 reply(Answer::Done);
             }
-            Ask::Leading { terms } => {
-                for (partition, term, epoch) in terms {
-                    self.hear_of_leader(asker, partition, Term::from_bits(term), Epoch(epoch));
+            Ask::Leading { leaderships } => {
+                for leadership in leaderships {
+                    self.hear_of_leader(asker, leadership);
                 }
                 reply(Answer::Done);
             }
@@ -192,12 +177,12 @@ impl Replication {
                         .into_iter()
                         .filter(|(partition, _)| self.exists(*partition))
                     {
-                        self.handle_out_of_sync(&peer, partition, Term::from_bits(voted_term));
+                        self.handle_out_of_sync(&peer, partition, voted_term);
                     }
                 }
                 reply(Answer::Done);
             }
-            Ask::Close { epoch, databases } => match self.to_close(epoch, databases) {
+            Ask::Close { epoch, closings } => match self.to_close(epoch, closings) {
                 Some(all) => {
                     tokio::spawn(async move {
                         reply(Answer::Closed(replication.close_here(all).await))
@@ -213,17 +198,16 @@ impl Replication {
         &self,
         to: Incarnation,
         epoch: Epoch,
-        terms: Vec<(Vacancy, u64)>,
+        candidacies: Vec<Candidacy>,
     ) -> (Vec<VoteReply>, LogOffset) {
-        let mut synced = if terms.is_empty() {
+        let mut synced = if candidacies.is_empty() {
             self.engine.log().appended()
         } else {
             LogOffset::ZERO
         };
-        let claims = terms.into_iter().map(|((partition, released), term)| {
-            let (term, released) = (Term::from_bits(term), Term::from_bits(released));
-            let is_fair = term.leader() == to && self.is_up_to_date(partition, epoch);
-            let (claim, vote_end) = is_fair.then(|| self.vote_for(partition, term, released))??;
+        let claims = candidacies.into_iter().map(|it| {
+            let is_fair = it.term.leader() == to && self.is_up_to_date(it.vacancy.partition, epoch);
+            let (claim, vote_end) = is_fair.then(|| self.vote_for(it))??;
             synced = synced.max(vote_end);
             Some(claim)
         });
@@ -231,13 +215,8 @@ impl Replication {
     }
 
     /// Handles a leader's announcement that its term has begun.
-    fn hear_of_leader(
-        &self,
-        leader: Incarnation,
-        partition: PartitionId,
-        term: Term,
-        epoch: Epoch,
-    ) {
+    fn hear_of_leader(&self, leader: Incarnation, leadership: Leadership) {
+        let (partition, term) = (leadership.partition, leadership.term);
         // The leader may have a later incarnation than this node knows of yet, and announces its term only once.
         if !self.exists(partition) || term.leader() < leader {
             return;
@@ -246,19 +225,21 @@ impl Replication {
         // never come: a replica that leads does not vote.
         self.give_way_to(partition, term);
         self.linearizable.leaders.heard(partition, term);
-        self.linearizable.leaders.agreed(partition, epoch);
+        self.linearizable
+            .leaders
+            .agreed(partition, leadership.agreed);
     }
 
     /// Reads which databases to close; `None` if the asker goes by other replicas than this node.
     fn to_close(
         &self,
         epoch: Epoch,
-        all: Vec<(PartitionId, u64, Vec<u8>)>,
+        all: Vec<Closing>,
     ) -> Option<Vec<(PartitionId, Term, Databases)>> {
-        let all = all.into_iter().map(|(partition, term, bytes)| {
-            let (databases, _) = Databases::decode(&bytes)?;
-            let is_known = epoch == self.routes().epoch && self.is_up_to_date(partition, epoch);
-            is_known.then(|| (partition, Term::from_bits(term), databases))
+        let all = all.into_iter().map(|it| {
+            let (databases, _) = Databases::decode(&it.databases)?;
+            let is_known = epoch == self.routes().epoch && self.is_up_to_date(it.partition, epoch);
+            is_known.then_some((it.partition, it.term, databases))
         });
         all.collect()
     }

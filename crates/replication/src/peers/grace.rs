@@ -11,7 +11,7 @@ use coterie_cluster::transport::sending_time;
 use coterie_protocol::NodeId;
 use tokio::time::Instant;
 
-use crate::wire::linearizable::Renewal;
+use crate::wire::leases::Renewal;
 use crate::{Peer, Replication};
 
 /// Size from which copying a value is a noticeable part of the silence that is allowed anyway.

@@ -19,7 +19,7 @@ use crate::peers::hearing::Hearing;
 use crate::peers::lacking::Lacking;
 use crate::peers::progress::Progress;
 use crate::peers::staleness::TopologyReport;
-use crate::wire::linearizable::{Fitness, Health};
+use crate::wire::leases::{Fitness, Health};
 
 /// A node that has been silent for longer does not count as a replica that could acknowledge, though its connection stands.
 const GONE_AFTER: Duration = Duration::from_secs(1);

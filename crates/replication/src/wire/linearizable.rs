@@ -1,7 +1,6 @@
-//! Messages between nodes about linearizable partitions. No I/O.
+//! The log stream of linearizable partitions, and its acknowledgements. No I/O.
 //!
-//! Calls (`Service::Consensus`) are in postcard's encoding. The stream (`Service::Changes`) consists of batches; its integers are
-//! little-endian:
+//! The stream (`Service::Changes`) consists of batches; its integers are little-endian:
 //!
 //! | part | content |
 //! | --- | --- |
@@ -21,137 +20,11 @@
 //! An acknowledgement is an offset `u64`, then for each partition that has changed: partition `u16`, voted term `u64`, whether
 //! the replica is in sync `u8`.
 
-use coterie_consensus::{Grant, Position, Standing, Term};
+use coterie_consensus::{Position, Term};
 use coterie_disk::wal::{LogOffset, Record};
 use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId, Version};
-use serde::{Deserialize, Serialize};
 
 use crate::wire::{Malformed, Reader, put_bytes};
-
-/// A partition that needs a leader, and its *released* term: the one that its leader has given up in a handover, or else 0.
-pub type Vacancy = (PartitionId, u64);
-
-/// A call about leaders.
-#[derive(Debug, Serialize, Deserialize)]
-pub enum Ask {
-    /// The pre-vote: "Would you vote for me, and how up to date are you?" Changes nothing.
-    Standing {
-        /// Epoch of the asker's replica sets.
-        epoch: Epoch,
-        /// The partitions.
-        partitions: Vec<Vacancy>,
-    },
-    /// "Vote for me in these terms." Without any: "Sync your log, an election will follow."
-    Vote {
-        /// Epoch of the asker's replica sets.
-        epoch: Epoch,
-        /// The partitions, each with the new term.
-        terms: Vec<(Vacancy, u64)>,
-    },
-    /// "Campaign for these partitions": the receiver is more up to date than the candidate, or their leader hands them over.
-    Lead {
-        /// The partitions.
-        partitions: Vec<Vacancy>,
-    },
-    /// "I lead these partitions."
-    Leading {
-        /// For each partition: its term, and the latest epoch whose replicas have committed the start record, or 0 if the term
-        /// does not suit that epoch's topology.
-        terms: Vec<(PartitionId, u64, u64)>,
-    },
-    /// "Take no more writes of these databases in these partitions: they are to become linearizable." Answered when all replicas
-    /// have what the node has written of them.
-    Close {
-        /// Epoch of the asker's replica sets.
-        epoch: Epoch,
-        /// Partitions, the terms in which the asker leads them, and the databases as a set.
-        databases: Vec<(PartitionId, u64, Vec<u8>)>,
-    },
-    /// "My replicas of these partitions are out of sync."
-    OutOfSync {
-        /// Partitions, each with the latest term that the sender has voted in.
-        replicas: Vec<(PartitionId, u64)>,
-    },
-}
-
-/// A replica's answer to a pre-vote or vote for one partition; `None` if it refuses.
-pub type VoteReply = Option<Claim>;
-
-/// What a voter reports of its replica: its previous vote, and its [`Standing`], by which the most up-to-date one is chosen.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Claim {
-    voted_term: u64,
-    term: u64,
-    end: u64,
-    snapshot_transfer: Option<u64>,
-    may_have_lost_log: bool,
-}
-
-impl Claim {
-    /// Returns the claim of a replica.
-    pub fn new(voted_term: Term, standing: Standing) -> Claim {
-        Claim {
-            voted_term: voted_term.to_bits(),
-            term: standing.position.term.to_bits(),
-            end: standing.position.end.to_u64(),
-            snapshot_transfer: standing.snapshot_transfer.map(Term::to_bits),
-            may_have_lost_log: standing.may_have_lost_log,
-        }
-    }
-
-    /// Returns the highest term that the replica had voted in when it was asked, perhaps apart from the asker's.
-    /// With a vote, earlier versions send the new term instead.
-    pub fn voted_term(&self) -> Term {
-        Term::from_bits(self.voted_term)
-    }
-
-    /// Returns the standing of the replica.
-    pub fn standing(&self) -> Standing {
-        let end = LogOffset::from_u64(self.end);
-        Standing {
-            position: Position::new(Term::from_bits(self.term), end),
-            snapshot_transfer: self.snapshot_transfer.map(Term::from_bits),
-            may_have_lost_log: self.may_have_lost_log,
-        }
-    }
-}
-
-/// A message about leases.
-#[derive(Debug, Serialize, Deserialize)]
-pub enum Renewal {
-    /// "Do you still follow me in these partitions?" A report on the topology follows it (see `peers/staleness.rs`), and then
-    /// whether this is only a heartbeat, and the wanted extension.
-    Asked(Grant, Health),
-    /// "I do in these." The given extension follows it.
-    Granted(Grant),
-    /// "A value of this many bytes is under way." Earlier versions ignore it.
-    Large(u64),
-    /// "The changes of this node wait for my disk." Earlier versions ignore it.
-    BackPressure(coterie_protocol::NodeId),
-}
-
-impl Renewal {
-    /// Returns it as a datagram, which begins with [`LEASE`].
-    pub fn encode(&self) -> Vec<u8> {
-        postcard::serialize_with_flavor(self, LEASE.to_vec()).expect("a vector takes everything")
-    }
-}
-
-/// First bytes of datagrams about leases. Leases are asked for by datagrams because on a link they would wait behind large
-/// frames; and on the link if those do not arrive.
-pub const LEASE: &[u8; 8] = b"\0\0LEASE\0";
-
-/// An answer to [`Ask`].
-#[derive(Debug, Serialize, Deserialize)]
-pub enum Answer {
-    /// To `Standing` and `Vote`: for each partition.
-    Standings(Vec<VoteReply>),
-
-    /// To `Close`: whether they are closed.
-    Closed(bool),
-    /// To the others.
-    Done,
-}
 
 /// Part of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -504,17 +377,6 @@ pub fn read_acknowledgement(body: &[u8]) -> Result<(LogOffset, Vec<ReplicaStatus
     Ok((offset, statuses))
 }
 
-/// A node's own report, which comes with each of its requests for a lease.
-#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
-pub struct Health {
-    /// How long it takes to reach a majority of the nodes, in microseconds.
-    pub round_trip_us: u32,
-    /// Whether it can lead.
-    pub fitness: Fitness,
-    /// Its limit for data, for each partition that it holds; 0 if it has none.
-    pub bytes_per_partition: u64,
-}
-
 /// Tag of the item with early replies.
 pub(crate) const EARLY_REPLIES: u8 = 19;
 
@@ -524,36 +386,11 @@ pub const STEPS: u8 = 17;
 /// Tag of the item that answers a request for a read index.
 pub(crate) const ANSWER: u8 = 18;
 
-/// Whether a node can lead.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Fitness {
-    /// It can.
-    #[default]
-    Fit,
-    /// It goes on with its partitions, but is given no others: a new term would wait for its disk, or for a long change
-    /// that it is applying.
-    Slow,
-    /// It hands its partitions over: it is about to stop, reaches no majority, or its log waits for disk space.
-    Leaving,
-    /// Its log takes no writes, or too slowly, or its topology is stale. Others take its partitions, since it may not be
-    /// able to hand them over.
-    Unable,
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn the_transport_recognizes_grants() {
-        let message = Renewal::Granted(Grant::default()).encode();
-        assert_eq!(
-            message[LEASE.len()],
-            coterie_cluster::transport::LEASE_GRANT
-        );
-    }
 
     fn item(tag: u8, number: u64, bytes: &[u8]) -> Item<'_> {
         let (partition, term) = (PartitionId(number as u16), Term::from_bits(number));
@@ -614,7 +451,6 @@ mod tests {
                 let _ = batch.count();
             }
             let _ = read_acknowledgement(&body);
-            let _ = (postcard::from_bytes::<Ask>(&body), postcard::from_bytes::<Answer>(&body));
         }
     }
 }

@@ -15,6 +15,8 @@
 //! | … reply | back | 1 for "refused", or 0 and for each item that differs: its number `u32`, state `bytes` |
 
 pub(crate) mod compression;
+pub mod elections;
+pub mod leases;
 pub mod linearizable;
 
 use coterie_disk::wal::LogOffset;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coterie_cluster::topology::{self, RecoveryPlan, Survivors, Topology};
 use coterie_cluster::transport::endpoint::{Endpoint, Endpoints};
 use coterie_config::Config;
-use coterie_replication::wire::linearizable::Claim;
+use coterie_replication::wire::elections::Claim;
 use futures_util::future::join_all;
 
 use crate::running::cluster::ClusterNode;

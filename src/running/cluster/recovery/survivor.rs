@@ -10,7 +10,7 @@ use coterie_cluster::transport::endpoint::{Endpoint, Endpoints, released};
 use coterie_executor::cluster::{log_failure, own_id};
 use coterie_executor::node::Node;
 use coterie_protocol::{ClusterId, Epoch, NodeId};
-use coterie_replication::wire::linearizable::Claim;
+use coterie_replication::wire::elections::Claim;
 use serde::{Deserialize, Serialize};
 
 use super::lost_writes::Baseline;

@@ -11,6 +11,9 @@ mod preload;
 mod resync;
 mod snapshot_transfer;
 
+use crate::Replication;
+use coterie_engine::Engine;
+use coterie_protocol::DatabaseId;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,7 +35,7 @@ use crate::commit::barrier::Local;
 use crate::streams::intake::{Intake, Message, Source, Taken};
 use crate::wire::Malformed;
 use crate::wire::compression::expand;
-use crate::wire::linearizable::{self, Batch, Item, ReplicaStatus};
+use crate::wire::linearizable::{self, About, Batch, Item, ReplicaStatus};
 
 /// Interval at which it is looked whether more parts of a batch can come.
 const PARTS_LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -60,6 +63,33 @@ fn status_of(partition: PartitionId, replica: &ReplicaState) -> ReplicaStatus {
         partition,
         voted_term: replica.voted_term(),
         in_sync: replica.is_in_sync(),
+    }
+}
+
+/// Returns the database and the effects of a change to a single partition.
+fn effects_of(item: Result<Item<'_>, Malformed>) -> Option<(DatabaseId, &[u8])> {
+    match item {
+        Ok(Item::Change {
+            database,
+            effects,
+            partition,
+            ..
+        }) if partition != MANY => Some((database, effects)),
+        _ => None,
+    }
+}
+
+/// Lets other tasks run while another thread appends a large record. `pauses` counts those of the batch so far.
+async fn wait_for_append(engine: &Engine, pauses: &mut u32) {
+    while engine.log().is_appending_large() && *pauses < APPEND_PAUSES_MAX {
+        *pauses += 1;
+        if *pauses < APPEND_PAUSES_MAX {
+            tokio::time::sleep(APPEND_PAUSE).await;
+        } else {
+            // It may be a single append that waits for the disk or for memory.
+            let log = engine.log().clone();
+            offload(move || log.block_for_append()).await;
+        }
     }
 }
 
@@ -158,9 +188,9 @@ impl Intake for Follower {
 }
 
 impl Follower {
+    /// Applies and logs a batch. Its acknowledgement follows once the records are as durable as the leader asks.
     async fn take_batch(&mut self, from: &Arc<Inbound>, body: &Bytes) -> Result<(), Malformed> {
         let replication = self.source.replication.clone();
-        let engine = &replication.engine;
         let mut batch = Batch::new(body)?;
         if !from.is_open() && !self.follows(batch.incarnation) {
             // Refusing the backlog of a dead leader change by change would delay the stream of its successor.
@@ -176,42 +206,68 @@ impl Follower {
             replication.take_read_index(&leader, ReadIndex::decode(index)?);
             return Ok(());
         }
-        let may_delay = batch.may_delay;
         if let Some(replies) = batch.take_early_replies() {
-            return self.take_early_replies(from, &body.slice_ref(replies), may_delay);
+            return self.take_early_replies(from, &body.slice_ref(replies), batch.may_delay);
         }
-        let (incarnation, end, about, epoch) =
-            (batch.incarnation, batch.end, batch.about, batch.epoch);
-        if about.gap {
-            for partition in engine.store().ids() {
-                self.await_backlog(partition).await;
-            }
-            // It takes every lock, and a long command may need this thread before it releases its own.
-            let engine = engine.clone();
-            offload(move || engine.miss_changes_of(incarnation)).await;
+        if batch.about.gap {
+            Box::pin(self.miss_changes_of(batch.incarnation)).await;
         }
-        let own_sync = replication.durability() == Durability::Always;
-        let (mut statuses, mut local) = (Vec::new(), Local::default());
-        self.everywhere = about.everywhere;
-        let mark = if about.synced || own_sync {
-            &mut local.synced
-        } else {
-            &mut local.stored
-        };
+        self.everywhere = batch.about.everywhere;
+        let (mut statuses, mut logged) = (Vec::new(), None);
         if let Some(steps) = batch.take_steps() {
             if self.must_pause() {
                 self.pause().await;
             }
-            if !Box::pin(self.take_steps(epoch, body.slice_ref(steps), &mut statuses)).await? {
+            let steps = body.slice_ref(steps);
+            if !Box::pin(self.take_steps(batch.epoch, steps, &mut statuses)).await? {
                 return Ok(());
             }
-            *mark = Some(engine.log().appended());
+            logged = Some(replication.engine.log().appended());
         }
+        let items = self.take_items(&replication, (body, batch.clone()), &mut statuses);
+        logged = logged.max(items.await?);
+        if batch.about.caught_up {
+            self.is_caught_up = true;
+            let streams = &replication.linearizable.caught_up_streams;
+            streams.lock().insert(from.node());
+        }
+        let local = self.required_durability(batch.about, logged, &statuses);
+        self.add_group_status(&mut statuses);
+        let acknowledgement = linearizable::acknowledgement(batch.end, &statuses);
+        let taken = Taken {
+            from: from.clone(),
+            incarnation: batch.incarnation,
+            end: batch.end,
+            local,
+            acknowledgement: (Service::Changes, acknowledgement),
+            may_delay: batch.may_delay && statuses.is_empty(),
+        };
+        self.source.took(taken).await;
+        Ok(())
+    }
+
+    /// Takes the replicas that follow a leader out of sync, since its stream has a gap.
+    async fn miss_changes_of(&mut self, leader: Incarnation) {
+        let engine = self.source.replication.engine.clone();
+        for partition in engine.store().ids() {
+            self.await_backlog(partition).await;
+        }
+        // It takes every lock, and a long command may need this thread before it releases its own.
+        offload(move || engine.miss_changes_of(leader)).await;
+    }
+
+    /// Applies the items of a batch in their order. Returns the end of their last record in the own log.
+    async fn take_items(
+        &mut self,
+        replication: &Replication,
+        (body, mut batch): (&Bytes, Batch<'_>),
+        statuses: &mut Vec<ReplicaStatus>,
+    ) -> Result<Option<LogOffset>, Malformed> {
+        let (engine, sender) = (&*replication.engine, (batch.incarnation, batch.epoch));
         let applied = self.apply_together(body).await;
-        *mark = (*mark).max(applied.logged);
         batch.skip_bytes(applied.bytes)?;
-        let (mut ahead, mut pauses) = (batch.clone(), 0);
-        let (mut window, mut changes) = (Window::default(), applied.count as u64);
+        let (mut logged, mut changes) = (applied.logged, applied.count as u64);
+        let (mut ahead, mut window, mut pauses) = (batch.clone(), Window::default(), 0);
         for (index, item) in batch.enumerate() {
             let item = item?;
             changes += u64::from(matches!(item, Item::Change { .. }));
@@ -220,87 +276,48 @@ impl Follower {
             }
             if window.advance() {
                 self.source.wait_for_memory().await;
-                let next =
-                    preload::next_window(engine, preload::items(body).skip(applied.count + index));
-                window.load(engine, next).await;
+                let rest = preload::items(body).skip(applied.count + index);
+                let next = preload::next_window(&replication.engine, rest);
+                window.load(&replication.engine, next).await;
             }
             if index % PREFETCH_KEYS == 0 {
-                engine.prefetch_all(ahead.by_ref().take(PREFETCH_KEYS).filter_map(
-                    |item| match item {
-                        Ok(Item::Change {
-                            database,
-                            effects,
-                            partition,
-                            ..
-                        }) if partition != MANY => Some((database, effects)),
-                        _ => None,
-                    },
-                ));
+                engine.prefetch_all(ahead.by_ref().take(PREFETCH_KEYS).filter_map(effects_of));
             }
-            while engine.log().is_appending_large() && pauses < APPEND_PAUSES_MAX {
-                pauses += 1;
-                if pauses < APPEND_PAUSES_MAX {
-                    tokio::time::sleep(APPEND_PAUSE).await;
-                } else {
-                    // It may be a single append that waits for the disk or for memory.
-                    let log = engine.log().clone();
-                    offload(move || log.block_for_append()).await;
-                }
+            if engine.log().is_appending_large() {
+                wait_for_append(engine, &mut pauses).await;
             }
             if engine.log().room(body.len()).is_err() {
                 self.source.wait_for_room(body.len()).await;
             }
-            let logged = match item.partition() {
-                MANY => {
-                    self.take_sections((incarnation, epoch), (body, item), &mut statuses)
-                        .await?
-                }
-                _ => {
-                    self.take((incarnation, epoch), (body, item), &mut statuses)
-                        .await?
-                }
-            };
-            *mark = (*mark).max(logged);
+            logged = logged.max(match item.partition() {
+                MANY => self.take_sections(sender, (body, item), statuses).await?,
+                _ => self.take(sender, (body, item), statuses).await?,
+            });
         }
         (replication.linearizable.followed_changes).fetch_add(changes, Relaxed);
-        if about.caught_up {
-            self.is_caught_up = true;
-            replication
-                .linearizable
-                .caught_up_streams
-                .lock()
-                .insert(from.node());
+        Ok(logged)
+    }
+
+    /// Returns how much of the own log must be stored or synced before a batch is acknowledged.
+    fn required_durability(
+        &self,
+        about: About,
+        logged: Option<LogOffset>,
+        statuses: &[ReplicaStatus],
+    ) -> Local {
+        let (replication, mut local) = (&self.source.replication, Local::default());
+        match about.synced || replication.durability() == Durability::Always {
+            true => local.synced = logged,
+            false => local.stored = logged,
         }
         // Among more than three, this replica and an earlier leader may both have had no part in the election. It therefore
         // syncs the start of the term. After a power loss, it could otherwise go back to that leader, and possible log loss
         // must end only with the help of an active one (R11).
-        let has_many = |it: &ReplicaStatus| {
-            replication
-                .routes()
-                .route(it.partition)
-                .sets()
-                .all()
-                .count_ones()
-                > 3
-        };
-        if statuses.iter().any(|it| it.in_sync && has_many(it)) {
-            local.synced = Some(engine.log().appended());
+        let replicas = |id| replication.routes().route(id).sets().all().count_ones();
+        if (statuses.iter()).any(|it| it.in_sync && replicas(it.partition) > 3) {
+            local.synced = Some(replication.engine.log().appended());
         }
-        self.add_group_status(&mut statuses);
-        let acknowledgement = (
-            Service::Changes,
-            linearizable::acknowledgement(end, &statuses),
-        );
-        let taken = Taken {
-            from: from.clone(),
-            incarnation,
-            end,
-            local,
-            acknowledgement,
-            may_delay: may_delay && statuses.is_empty(),
-        };
-        self.source.took(taken).await;
-        Ok(())
+        local
     }
 
     /// Returns whether this node's last vote in any partition was for a leader.
