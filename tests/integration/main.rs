@@ -23,6 +23,7 @@ mod limits;
 mod local_cluster;
 mod migration;
 mod native;
+mod native_commands;
 mod native_users;
 mod pages;
 mod recorded;

@@ -39,6 +39,7 @@ mod parameter;
 mod redis_conf;
 pub mod redis_files;
 mod rewrite;
+mod rows;
 pub mod service;
 mod source;
 mod substitutes;
