@@ -8,7 +8,7 @@ use coterie_protocol::internal::delivery::DeliveryFrame;
 use coterie_protocol::internal::envelope::Envelope;
 use coterie_protocol::internal::pubsub::PubSubFrame;
 use coterie_protocol::internal::transaction::TransactionRequest;
-use coterie_replication::wire::{self, linearizable};
+use coterie_replication::wire::{self, elections, leases, linearizable};
 use coterie_replication::{SyncAnswer, SyncRequest};
 use serde::{Deserialize, Serialize};
 
@@ -65,9 +65,9 @@ const LENIENT: [Codec; 15] = [
     |body| Some(ClientTopology::decode(body).ok()?.encode()),
     |body| StartBody::decode(body).map(|start| written(|out| start.encode(out))),
     |body| Modes::decode(body).map(|modes| written(|out| modes.encode(out))),
-    |body| serialized::<linearizable::Ask>(body),
-    |body| serialized::<linearizable::Answer>(body),
-    |body| serialized::<linearizable::Renewal>(body),
+    |body| serialized::<elections::Ask>(body),
+    |body| serialized::<elections::Answer>(body),
+    |body| serialized::<leases::Renewal>(body),
     |body| serialized::<SyncRequest<'_>>(body),
     |body| serialized::<SyncAnswer>(body),
     |body| serialized::<JoinRequest>(body),

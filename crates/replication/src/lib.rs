@@ -96,7 +96,7 @@ pub struct Replication {
     /// Lets one repair run at a time, since a peer sends this node one key at a time.
     repair_turn: tokio::sync::Semaphore,
     consumers: linearizable::consumers::Consumers,
-    /// Told when clients have read at this node what it does not lead.
+    /// Notified when clients have read at this node what it does not lead.
     used_keys: linearizable::used_keys::Pending,
     /// Limit of what a comparison exchanges; 0 for none.
     pub sync_bytes_per_second: AtomicU64,
@@ -105,7 +105,7 @@ pub struct Replication {
     /// Keys that anti-entropy found different since the start.
     pub repaired_keys: AtomicU64,
     streams: Mutex<Vec<NodeId>, { place::TURN }>,
-    /// Told when a peer knows more of this node's log than there is: its end was lost, and with it the right to give
+    /// Notified when a peer knows more of this node's log than there is: its end was lost, and with it the right to give
     /// out versions under the same incarnation.
     pub log_lost: Notify,
     /// Of databases whose policy says nothing of it; a [`Durability`].

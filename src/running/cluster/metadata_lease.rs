@@ -43,7 +43,7 @@ pub(super) struct MetadataLeases {
     granted_ns: Mutex<BTreeMap<NodeId, u64>>,
     /// The latest entries that came from a peer, and not through Raft.
     pub(super) fetched: watch::Sender<Arc<Common>>,
-    /// Told when a link has changed, or a revision has come into force.
+    /// Notified when a link has changed, or a revision has come into force.
     pub(super) changed: Notify,
 }
 

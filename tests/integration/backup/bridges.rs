@@ -118,7 +118,7 @@ fn a_change_that_came_with_the_start_of_a_term_has_its_own_time() {
     let joined = [&[JOINED, 0, 0][..], &later, version, &length, &payload].concat();
     for (until_ms, expected) in [(time_ms - 1, Ok(())), (time_ms, Err(b"key".to_vec()))] {
         let mut rebuilt = Rebuilt::new(16, until_ms);
-        rebuilt.take_in(&joined, until_ms).expect("a history");
+        rebuilt.apply_items(&joined, until_ms).expect("a history");
         assert_eq!(
             rebuilt.visit(|_, entry| Err(entry.key().to_vec())),
             expected

@@ -208,7 +208,7 @@ fn a_key_that_expires_after_the_cut_is_written_anew() {
     let mut rebuilt = Rebuilt::new(16, cut_ms);
     for name in ["000001/partition-00000", "000002/partition-00000"] {
         let items = backup.items(name);
-        rebuilt.take_in(&items, u64::MAX).expect("a history");
+        rebuilt.apply_items(&items, u64::MAX).expect("a history");
     }
     let mut expiries = Vec::new();
     let visited = rebuilt.visit(|_, entry| {

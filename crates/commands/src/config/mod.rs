@@ -138,7 +138,7 @@ fn check_tier_off(call: &mut Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Comma
     }
     // The check waits for the lock of each partition.
     call.session.offload_policy.allow_files()?;
-    let overhead = call.node.fixed_overhead();
+    let overhead = call.node.steady_overhead();
     (call.node.engine.check_fit(&next, overhead)).map_err(refused_tier)
 }
 

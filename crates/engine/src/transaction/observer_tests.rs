@@ -8,7 +8,7 @@ use coterie_protocol::{DatabaseId, PartitionId};
 use coterie_rdb::tap::payload;
 use coterie_store::effect::{Effect, StringEncoding};
 use coterie_store::keyspace::marks::Subscription;
-use coterie_store::partition::tap::{EncodedSoFar, KeyEncoder, Outlet, Snapshot, Tally};
+use coterie_store::partition::tap::{KeyEncoder, Outlet, Propagated, Snapshot, Tally};
 use coterie_store::{Entry, Kind, Partition, Walker, element_effect};
 use proptest::prelude::*;
 
@@ -154,10 +154,10 @@ fn sent(outlet: &Outlet) -> Vec<String> {
     let (cut, mut commands) = (outlet.cut().unwrap(), Vec::new());
     let mut rest = &cut.commands[..];
     while !rest.is_empty() {
-        rest = EncodedSoFar::split(rest, &mut commands).unwrap();
+        rest = Propagated::split(rest, &mut commands).unwrap();
     }
     let line =
-        |it: &EncodedSoFar<'_>| format!("sent {:?} {}", it.database, it.arguments.escape_ascii());
+        |it: &Propagated<'_>| format!("sent {:?} {}", it.database, it.arguments.escape_ascii());
     commands.iter().map(line).collect()
 }
 

@@ -76,7 +76,7 @@ impl Node {
     /// Returns how much this node's `maxmemory` leaves for the keys.
     fn own_limit(&self, config: &Config, headroom: u64) -> Option<u64> {
         let all = config.maxmemory.saturating_add(headroom);
-        (config.maxmemory > 0).then(|| all.saturating_sub(self.fixed_overhead()))
+        (config.maxmemory > 0).then(|| all.saturating_sub(self.steady_overhead()))
     }
 
     /// Returns the smallest memory limit of the data among the replicas, and the eviction policy; `None` without a limit, and
@@ -241,7 +241,7 @@ impl Node {
     }
 
     /// Returns how many bytes of `maxmemory` are not available for data.
-    pub fn fixed_overhead(&self) -> u64 {
+    pub fn steady_overhead(&self) -> u64 {
         self.limits.overhead_bytes.load(Relaxed)
     }
 

@@ -162,7 +162,7 @@ fn overhead(node: &Node) -> u64 {
     if maxmemory == 0 || !memory::has_statistics() {
         return 0;
     }
-    node.fixed_overhead() + (MAPPED_BYTES + maxmemory / 16).min(maxmemory / 4)
+    node.steady_overhead() + (MAPPED_BYTES + maxmemory / 16).min(maxmemory / 4)
 }
 
 fn collect(node: &Node) -> Duration {
@@ -171,7 +171,7 @@ fn collect(node: &Node) -> Duration {
         return SLEEP_MAX;
     }
     if !tiering.is_on() {
-        tiering.set_overhead(node.fixed_overhead());
+        tiering.set_overhead(node.steady_overhead());
     }
     match node.engine.collect_some() {
         Ok(true) => Duration::ZERO,

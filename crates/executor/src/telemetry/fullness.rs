@@ -25,7 +25,7 @@ impl Node {
                     limit => (data, limit, "its container's memory"),
                 },
                 limit => {
-                    let overhead = self.fixed_overhead();
+                    let overhead = self.steady_overhead();
                     (data, limit.saturating_sub(overhead), "its maxmemory")
                 }
             }

@@ -61,7 +61,7 @@ struct Place {
     given: Mutex<Option<(Instant, NodeSet)>>,
     /// When requests first and last found that no majority of replicas can be reached.
     lacked_at: Mutex<Option<(Instant, Instant)>>,
-    /// Told when the partition may have another leader, or one that is ready.
+    /// Notified when the partition may have another leader, or one that is ready.
     changed: Notify,
     /// When this node began to lead: leases that were asked for earlier are not for this term.
     began_ns: AtomicU64,

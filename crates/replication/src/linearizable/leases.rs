@@ -44,9 +44,9 @@ pub(crate) struct Leases {
     pub lender: Mutex<Lender, { place::TURN }>,
     /// Has leases asked for at once. Only one task asks, so that the later of two requests tells what this node led later.
     pub wanted: Notify,
-    /// Told when the settings have changed.
+    /// Notified when the settings have changed.
     pub configured: Notify,
-    /// Told when a lease has come.
+    /// Notified when a lease has come.
     renewed: Notify,
     /// Since when leases have been asked for without a break, in nanoseconds.
     asking_since: Mutex<Option<u64>>,
@@ -92,15 +92,16 @@ pub async fn renew(replication: Arc<Replication>) {
             () = leases.wanted.notified() => (true, false),
         };
         let (report, health) = (replication.examine_topology(), replication.examine());
-        let is_news = reported.replace((report, health.fitness)) != Some((report, health.fitness));
-        if is_news || told_at.elapsed() >= OTHERS_TOLD_EVERY {
+        let has_changed =
+            reported.replace((report, health.fitness)) != Some((report, health.fitness));
+        if has_changed || told_at.elapsed() >= OTHERS_TOLD_EVERY {
             told.clear();
             told_at = Instant::now();
         }
-        replication.send_heartbeats(&mut told, health, report);
+        replication.greet_other_nodes(&mut told, health, report);
         let leads = replication.linearizable.leaders.led().next().is_some();
         let stays_busy = leads && replication.transport.is_stretched();
-        if is_wanted || is_news || stays_busy {
+        if is_wanted || has_changed || stays_busy {
             activity.note_work();
         }
         if !activity.is_busy() {
@@ -116,7 +117,7 @@ pub async fn renew(replication: Arc<Replication>) {
         }
         let is_first = leases.asking_since.lock().is_none();
         let to_wake = replication.followers_of_silent();
-        let is_urgent = is_first || is_wanted || is_news || to_wake != 0;
+        let is_urgent = is_first || is_wanted || has_changed || to_wake != 0;
         if leads || is_urgent || tick.is_multiple_of(SELDOM_TICKS) {
             let since = *leases.asking_since.lock().get_or_insert_with(now_ns);
             replication.ask_for_leases(to_wake, health, report);
@@ -165,7 +166,7 @@ impl Replication {
     }
 
     /// Sends a heartbeat to each other node, unless it has been `told` on its present connection.
-    fn send_heartbeats(
+    fn greet_other_nodes(
         &self,
         told: &mut BTreeMap<usize, u64>,
         health: Health,

@@ -83,9 +83,9 @@ pub struct Peer {
     hearing: Mutex<Hearing>,
     /// The same, but with the pauses that `failure-timeout-ms` tolerates.
     strict_hearing: Mutex<Hearing>,
-    /// Told when it has fallen out of reach.
+    /// Notified when it has fallen out of reach.
     lost: Notify,
-    /// Told at each [look](Self::look).
+    /// Notified at each [look](Self::look).
     looked: Notify,
     changed: Notify,
 }

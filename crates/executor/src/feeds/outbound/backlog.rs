@@ -6,7 +6,7 @@ use bytes::Bytes;
 use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_u64;
 use coterie_rdb::export::Format;
-use coterie_store::partition::tap::{Told, put_argument};
+use coterie_store::partition::tap::{Propagated, put_argument};
 
 use super::{Module, Replica};
 
@@ -130,14 +130,14 @@ impl Writer {
         let mut commands = Vec::new();
         while !encoded.is_empty() {
             commands.clear();
-            encoded = Told::split(encoded, &mut commands)?;
+            encoded = Propagated::split(encoded, &mut commands)?;
             commands.first()?;
             self.transaction(&commands);
         }
         Some(())
     }
 
-    pub fn transaction(&mut self, commands: &[Told<'_>]) {
+    pub fn transaction(&mut self, commands: &[Propagated<'_>]) {
         let Some(first) = commands.first() else {
             return;
         };
@@ -211,10 +211,10 @@ pub fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(argument)
 }
 
-/// Takes the place of the count and the name of [`Told::FIELD_EXPIRY`], whose five arguments become those of a command that
+/// Takes the place of the count and the name of [`Propagated::FIELD_EXPIRY`], whose five arguments become those of a command that
 /// changes no data.
 const HARMLESS: &[u8] = b"*7\r\n$5\r\nTOUCH\r\n$0\r\n\r\n";
-const _: () = assert!(HARMLESS.len() == "*6\r\n$10\r\n\r\n".len() + Told::FIELD_EXPIRY.len());
+const _: () = assert!(HARMLESS.len() == "*6\r\n$10\r\n\r\n".len() + Propagated::FIELD_EXPIRY.len());
 
 #[derive(Default)]
 pub(super) struct Backlog {

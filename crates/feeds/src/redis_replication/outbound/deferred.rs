@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use coterie_executor::feeds::outbound::{Writer, take_argument};
 use coterie_protocol::DatabaseId;
 use coterie_rdb::module_type;
-use coterie_store::partition::tap::Told;
+use coterie_store::partition::tap::Propagated;
 
 /// Number of polls, each a millisecond or more apart, in which the other parts of a distributed transaction are expected.
 const RECENT_POLLS: u32 = 8192;
 
 type Name = (DatabaseId, Vec<u8>);
 
-/// A [`Told`] that owns its arguments.
+/// A [`Propagated`] that owns its arguments.
 struct Command {
     /// Its place among the commands that were looked at.
     number: u64,
@@ -49,7 +49,7 @@ impl Deferred {
         let mut commands = Vec::new();
         while !encoded.is_empty() {
             commands.clear();
-            encoded = Told::split(encoded, &mut commands)?;
+            encoded = Propagated::split(encoded, &mut commands)?;
             commands.first()?;
             commands.retain(|it| !self.defers(it));
             writer.transaction(&commands);
@@ -60,7 +60,7 @@ impl Deferred {
     pub fn flush(&mut self, writer: &mut Writer) {
         let commands = self.take();
         writer.transaction(&Vec::from_iter(commands.iter().map(|(database, it)| {
-            Told {
+            Propagated {
                 database: *database,
                 is_field_expiry: it.is_field_expiry,
                 count: it.count,
@@ -79,7 +79,7 @@ impl Deferred {
         all
     }
 
-    fn defers(&mut self, command: &Told<'_>) -> bool {
+    fn defers(&mut self, command: &Propagated<'_>) -> bool {
         let mut arguments = command.arguments;
         let mut word = || take_argument(&mut arguments).unwrap_or_default();
         let verb = word();
@@ -141,7 +141,7 @@ mod tests {
             let mut arguments = Vec::new();
             line.split(' ')
                 .for_each(|it| put_argument(it.as_bytes(), &mut arguments));
-            let command = Told {
+            let command = Propagated {
                 database: DatabaseId(0),
                 is_field_expiry: false,
                 count: line.split(' ').count() as u32,

@@ -124,13 +124,13 @@ impl Partition {
     fn read_stamped(
         &self,
         (database, key): (DatabaseId, &[u8]),
-        mut told: Option<EncodedSoFar>,
+        mut so_far: Option<EncodedSoFar>,
         limits: Slice,
         out: &mut Vec<u8>,
     ) -> Option<Box<EncodedSoFar>> {
         let ((entry, _), context) = (self.known(database, key)?, self.context(database));
-        let has_more = encode_slice((database, entry), &mut told, (limits, context), out);
-        told.filter(|_| has_more).map(Box::new)
+        let has_more = encode_slice((database, entry), &mut so_far, (limits, context), out);
+        so_far.filter(|_| has_more).map(Box::new)
     }
 }
 
@@ -229,8 +229,8 @@ impl ValueReader {
                 has_more
             }
             Cursor::Stamped(effects, rest) => {
-                if let Some(told) = rest.take_if(|_| effects.is_empty()) {
-                    *rest = read_stamped((origin, key), *told, limits, effects)?;
+                if let Some(so_far) = rest.take_if(|_| effects.is_empty()) {
+                    *rest = read_stamped((origin, key), *so_far, limits, effects)?;
                 }
                 visit(Item::Effects(&std::mem::take(effects)));
                 rest.is_some()
@@ -279,19 +279,19 @@ impl ValueReader {
 
 fn read_stamped(
     (origin, key): (Origin<'_>, &[u8]),
-    told: EncodedSoFar,
+    so_far: EncodedSoFar,
     limits: Slice,
     out: &mut Vec<u8>,
 ) -> Result<Option<Box<EncodedSoFar>>, ReadError> {
     match origin {
         Origin::Entry(_) => Err(ReadError::Interrupted),
         Origin::Partition(partition, database) => {
-            Ok(partition.read_stamped((database, key), Some(told), limits, out))
+            Ok(partition.read_stamped((database, key), Some(so_far), limits, out))
         }
         Origin::Store(store, database) => {
             let mut partition = store.lock(store.partition_of(key));
             partition.show(ConsistencyMode::Eventual);
-            Ok(partition.read_stamped((database, key), Some(told), limits, out))
+            Ok(partition.read_stamped((database, key), Some(so_far), limits, out))
         }
     }
 }

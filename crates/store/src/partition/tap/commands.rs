@@ -230,7 +230,7 @@ impl About<'_> {
 
     pub fn field_expiry(&mut self, field: &[u8], at: u64) {
         let mut command = self.command(
-            EncodedSoFar::FIELD_EXPIRY,
+            Propagated::FIELD_EXPIRY,
             &[&digits(at), b"FIELDS", b"1", field],
         );
         command.kind = FIELD_EXPIRY;
@@ -287,10 +287,10 @@ impl About<'_> {
 
 /// A command as it was read from an outlet.
 #[derive(Clone, Copy)]
-pub struct EncodedSoFar<'a> {
+pub struct Propagated<'a> {
     /// Its database.
     pub database: DatabaseId,
-    /// Whether it is a [`EncodedSoFar::FIELD_EXPIRY`].
+    /// Whether it is a [`Propagated::FIELD_EXPIRY`].
     pub is_field_expiry: bool,
     /// Number of its arguments, with the name.
     pub count: u32,
@@ -298,12 +298,12 @@ pub struct EncodedSoFar<'a> {
     pub arguments: &'a [u8],
 }
 
-impl<'a> EncodedSoFar<'a> {
+impl<'a> Propagated<'a> {
     /// The one command that Redis 7.0 lacks.
     pub const FIELD_EXPIRY: &'static str = "HPEXPIREAT";
 
     /// Reads the commands of the first transaction into `commands`. Returns the bytes after it; `None` if it is malformed.
-    pub fn split(mut bytes: &'a [u8], commands: &mut Vec<EncodedSoFar<'a>>) -> Option<&'a [u8]> {
+    pub fn split(mut bytes: &'a [u8], commands: &mut Vec<Propagated<'a>>) -> Option<&'a [u8]> {
         loop {
             let (&kind, rest) = bytes.split_first()?;
             if kind == END {
@@ -315,7 +315,7 @@ impl<'a> EncodedSoFar<'a> {
             let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
             let arguments;
             (arguments, bytes) = rest.split_at_checked(length)?;
-            commands.push(EncodedSoFar {
+            commands.push(Propagated {
                 database: DatabaseId(u16::from_le_bytes(*database)),
                 is_field_expiry: kind == FIELD_EXPIRY,
                 count: u32::from_le_bytes(*count),

@@ -23,7 +23,7 @@ use crate::{ColdPage, ConsistencyMode, Entry, Partition, PartitionGuard};
 use commands::{About, Commands};
 use snapshot::Copying;
 
-pub use commands::{EncodedSoFar, Payload, put_argument};
+pub use commands::{Payload, Propagated, put_argument};
 pub use large::LargeKey;
 pub use outlet::{Broken, Cut, LoadError, Outlet};
 pub use snapshot::{KeyEncoder, Snapshot, Tally};

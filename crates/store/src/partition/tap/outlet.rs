@@ -49,7 +49,7 @@ pub(super) struct Transaction {
 /// The changes between two moments.
 #[derive(Default)]
 pub struct Cut {
-    /// Whole transactions, for [`EncodedSoFar::split`](super::EncodedSoFar::split).
+    /// Whole transactions, for [`Propagated::split`](super::Propagated::split).
     pub commands: Vec<u8>,
     /// For each changed partition of a cluster, the last change that they have. It may not be committed yet.
     pub reached: BTreeMap<PartitionId, Position>,

@@ -12,7 +12,7 @@ use super::*;
 use crate::cold::testing::Disk;
 use crate::effect::Effect;
 use crate::partition::maintenance::Turn;
-use crate::partition::tap::{Broken, EncodedSoFar, Outlet, Payload};
+use crate::partition::tap::{Broken, Outlet, Payload, Propagated};
 use crate::value::cold::ColdError;
 use crate::{AccessClock, Checksum, Store};
 
@@ -328,7 +328,7 @@ fn a_tap_sends_a_value_once_for_successive_edits_and_never_a_part() {
         .unwrap();
     let (mut rest, mut commands) = (&sent[..], Vec::new());
     while !rest.is_empty() {
-        rest = EncodedSoFar::split(rest, &mut commands).unwrap();
+        rest = Propagated::split(rest, &mut commands).unwrap();
     }
     assert_eq!(commands.len(), 4);
     for (command, word) in commands

@@ -36,7 +36,7 @@ impl KeyState {
 /// collection.
 pub(crate) fn encode_slice(
     (database, entry): (DatabaseId, &Entry),
-    told: &mut Option<EncodedSoFar>,
+    so_far: &mut Option<EncodedSoFar>,
     (slice, context): (Slice, Context),
     out: &mut Vec<u8>,
 ) -> bool {
@@ -44,7 +44,7 @@ pub(crate) fn encode_slice(
     let start = out.len();
     encode_database(database, out);
     let before = out.len();
-    if told.is_none()
+    if so_far.is_none()
         && let Some(known) = Known::of_collection(entry, context)
     {
         known.encode_head(key, None, out);
@@ -54,9 +54,9 @@ pub(crate) fn encode_slice(
         .metadata()
         .and_then(|metadata| metadata.shadow.as_deref());
     let collection = entry.collection().or(shadow);
-    let told = told.get_or_insert_default();
+    let so_far = so_far.get_or_insert_default();
     let has_more =
-        collection.is_some_and(|collection| collection.encode_slice(key, told, slice, out));
+        collection.is_some_and(|collection| collection.encode_slice(key, so_far, slice, out));
     if out.len() == before {
         out.truncate(start);
     }
