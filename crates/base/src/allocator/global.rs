@@ -70,6 +70,17 @@ mod tests {
     use crate::allocator::size_class;
 
     #[test]
+    #[cfg(target_arch = "x86_64")]
+    fn large_allocations_are_of_the_expected_class() {
+        for size in (600..3 << 20).step_by(1021) {
+            let bytes = Vec::<u8>::with_capacity(size);
+            // SAFETY: jemalloc has made this allocation, which is still alive.
+            let usable = unsafe { tikv_jemallocator::usable_size(bytes.as_ptr()) };
+            assert_eq!(usable, size_class(size), "{size}");
+        }
+    }
+
+    #[test]
     fn allocations_are_aligned_and_of_the_expected_class() {
         for (size, align) in (1..600).flat_map(|size| [8, 16, 64].map(|align| (size, align))) {
             let layout = |size| Layout::from_size_align(size, align).unwrap();

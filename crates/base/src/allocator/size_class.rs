@@ -6,8 +6,14 @@ pub const QUANTUM: usize = match option_env!("JEMALLOC_SYS_WITH_LG_QUANTUM") {
     _ => 16,
 };
 
+/// The largest page that jemalloc may be built for. Releases for 64-bit Arm work with pages of any size.
+const PAGE_BYTES: usize = match cfg!(target_arch = "x86_64") {
+    true => 4 << 10,
+    false => 64 << 10,
+};
+
 /// Returns the allocator's size class for an allocation, in bytes. The spacing is jemalloc's: four classes per
-/// doubling.
+/// doubling, but at most a page.
 ///
 /// Accounting by classes instead of requested bytes keeps `maxmemory` true to the process' memory; a test
 /// compares the sum with the allocator's own figure.
@@ -19,7 +25,7 @@ pub fn size_class(bytes: usize) -> usize {
         65..=128 => bytes.next_multiple_of(16),
         _ => {
             let doubling = (bytes - 1).ilog2();
-            bytes.next_multiple_of(1 << (doubling - 2))
+            bytes.next_multiple_of(PAGE_BYTES.min(1 << (doubling - 2)))
         }
     }
 }
