@@ -59,6 +59,13 @@ impl ValueError {
         "commands can't be renamed: disable one (rename-command FLUSHALL \"\"), or deny it with ACL rules (user, \
          aclfile: -flushall)",
     );
+    pub(crate) const OTHER_MODULE: Self = Self::fixed(
+        "modules can't be loaded. JSON, search, time series and sketches are built in; functions (FUNCTION LOAD) and \
+         scripts run inside the server",
+    );
+    pub(crate) const MODULE_ARGUMENTS: Self = Self::fixed(
+        "this module is built in, but its arguments would be lost: give them as settings, such as 'bf-error-rate'",
+    );
     pub(crate) const NOT_A_STRING: Self = Self::fixed("argument must be a string, in quotes");
     pub(crate) const TOML_MODE: Self =
         Self::fixed("a file mode is written as a string (\"700\") or as an octal number (0o700)");
@@ -228,6 +235,29 @@ pub enum ConfigError {
         /// Description of the expected number of values.
         expected: &'static str,
     },
+    /// Several of the other errors, one in each line.
+    #[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("\n"))]
+    Several(Vec<ConfigError>),
+}
+
+impl ConfigError {
+    /// Number of errors after which no more are looked for.
+    const REPORTED_MAX: usize = 50;
+
+    /// Takes all steps, so that one run reports everything that needs a change.
+    pub(crate) fn of_all(steps: impl IntoIterator<Item = Result<(), Self>>) -> Result<(), Self> {
+        let flattened = |error| match error {
+            Self::Several(errors) => errors,
+            error => vec![error],
+        };
+        let errors = steps.into_iter().filter_map(Result::err);
+        let mut errors = Vec::from_iter(errors.flat_map(flattened).take(Self::REPORTED_MAX));
+        match errors.len() {
+            0 => Ok(()),
+            1 => Err(errors.remove(0)),
+            _ => Err(Self::Several(errors)),
+        }
+    }
 }
 
 /// Why `CONFIG REWRITE` failed.

@@ -37,13 +37,10 @@ enum Step {
 impl Flags {
     /// Applies the flags in their order; for a setting with one value, the last flag wins.
     pub(crate) fn apply(self, loading: &mut Loading) -> Result<(), ConfigError> {
-        for step in self.steps {
-            match step {
-                Step::Set(assignment) => loading.add(assignment)?,
-                Step::Include(path) => loading.include(&path, Place::Flag("include".to_owned()))?,
-            }
-        }
-        Ok(())
+        ConfigError::of_all(self.steps.into_iter().map(|step| match step {
+            Step::Set(assignment) => loading.add(assignment),
+            Step::Include(path) => loading.include(&path, Place::Flag("include".to_owned())),
+        }))
     }
 }
 

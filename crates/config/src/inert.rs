@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::Path;
 
 use crate::error::ValueError;
 use crate::kind::{Kind, integer, memory, natural};
@@ -143,7 +144,7 @@ pub(crate) const GROUP: &str = "Redis";
 const fn is_secret(name: &str) -> bool {
     matches!(
         name.as_bytes(),
-        b"tls-key-file-pass" | b"tls-client-key-file-pass"
+        b"tls-key-file-pass" | b"tls-client-key-file-pass" | b"tls-alt-key-file-pass"
     )
 }
 
@@ -321,6 +322,86 @@ pub(crate) static NEWER: &[Parameter] = inert! {
     "watchdog-period" = "0", natural(), Live;
 };
 
+/// Settings that have come with Redis 8.10 and 8.12, or with Valkey 9.2.
+pub(crate) static LATEST: &[Parameter] = inert! {
+    "backup-sealed-ttl" = "0", count(), Live;
+    "backupdirname" = "backupdir", Kind::Text, AtStart;
+    "bitmap-default-roaring" = "no", Kind::Bool, Live;
+    "cluster-bus-port-protected-mode" = "yes", Kind::Bool, Live;
+    "cluster-replica-priority" = "0", natural(), Live;
+    "config-rewrite-source-aware" = "no", Kind::Bool, AtStart;
+    "forkless-infrastructure-enabled" = "no", Kind::Bool, AtStart;
+    "forkless-policy" = "require-fork", Kind::Keyword(&["require-fork", "prefer-forkless"]), Live;
+    "hash-max-template-entries" = "0", count(), Live;
+    "hash-min-template-entries" = "0", count(), Live;
+    "hash-rdb-load-max-template-entries" = "0", count(), Live;
+    "hash-rdb-load-min-template-entries" = "0", count(), Live;
+    "hash-rdb-load-template-disassembly-threshold" = "0", count(), Live;
+    "hotkeys-sampling-percentage" = "1", integer(1, 100), Live;
+    "hotkeys-top-k" = "0", integer(0, 1000), Live;
+    "hotkeys-window-seconds" = "1", integer(1, 300), Live;
+    "io-threads-client-types" = "all", Kind::List, AtStart;
+    "maxclients-reserved" = "0", count(), Live;
+    "maxmemory-scripts" = "0", Kind::Text, Live;
+    "off-cpu-tracking" = "yes", Kind::Bool, Live;
+    "priority-preemptive-poll-interval-us" = "2000", natural(), Live;
+    "priority-subnets" = "", Kind::Text, Live;
+    "repl-compression" = "no", Kind::Text, Live;
+    "repl-compression-max-latency" = "100", natural(), Live;
+    "repl-throttling-enabled" = "no", Kind::Bool, Live;
+    "stream-stats" = "no", Kind::Bool, Live;
+    "tls-alt-cert-file" = "", Kind::Text, Live;
+    "tls-alt-key-file" = "", Kind::Text, Live;
+    "tls-alt-key-file-pass" = "", Kind::Text, Live;
+    "tls-groups" = "", Kind::Text, Live;
+};
+
+/// Settings of the modules that come with Redis 8.12, as its `redis-full.conf` lists them.
+pub(crate) static MODULES: &[Parameter] = inert! {
+    "json-legacy-rdb-depth-limit" = "no", Kind::Bool, Live;
+    "search-bg-index-sleep-duration-us" = "1", count(), Live;
+    "search-bg-index-sleep-gap" = "100", count(), Live;
+    "search-conn-per-shard" = "0", count(), Live;
+    "search-connect-timeout" = "10000", count(), Live;
+    "search-cursor-max-idle" = "300000", count(), Live;
+    "search-cursor-reply-threshold" = "1", count(), Live;
+    "search-disk-max-open-files" = "200", count(), Live;
+    "search-disk-memory-limit-percentage" = "60", count(), Live;
+    "search-disk-write-buffer-min-percentage" = "20", count(), Live;
+    "search-disk-write-buffer-per-index-mb" = "3", count(), Live;
+    "search-enable-unstable-features" = "no", Kind::Bool, Live;
+    "search-fork-gc-clean-threshold" = "100", count(), Live;
+    "search-fork-gc-retry-interval" = "5", count(), Live;
+    "search-fork-gc-run-interval" = "30", count(), Live;
+    "search-fork-gc-sleep-before-exit" = "0", count(), Live;
+    "search-friso-ini" = "", Kind::Text, Live;
+    "search-gc-scan-size" = "100", count(), Live;
+    "search-index-cursor-limit" = "128", count(), Live;
+    "search-indexer-yield-every-ops" = "1000", count(), Live;
+    "search-io-threads" = "1", count(), Live;
+    "search-max-aggregate-results" = "2147483648", count(), Live;
+    "search-max-doctablesize" = "1000000", count(), Live;
+    "search-max-prefix-expansions" = "200", count(), Live;
+    "search-min-maintenance-workers" = "1", count(), Live;
+    "search-min-operation-workers" = "4", count(), Live;
+    "search-min-phonetic-term-len" = "3", count(), Live;
+    "search-min-stem-len" = "4", count(), Live;
+    "search-monitor-expiration" = "yes", Kind::Bool, Live;
+    "search-multi-text-slop" = "100", count(), Live;
+    "search-no-gc" = "no", Kind::Bool, Live;
+    "search-no-mem-pools" = "no", Kind::Bool, Live;
+    "search-on-oom" = "return", Kind::Text, Live;
+    "search-partial-indexed-docs" = "no", Kind::Bool, Live;
+    "search-raw-docid-encoding" = "no", Kind::Bool, Live;
+    "search-threads" = "20", count(), Live;
+    "search-tiered-hnsw-buffer-limit" = "1024", count(), Live;
+    "search-topology-validation-timeout" = "30000", count(), Live;
+    "search-union-iterator-heap" = "20", count(), Live;
+    "search-vss-max-resize" = "0", count(), Live;
+    "search-workers" = "16", count(), Live;
+    "search-workers-priority-bias-threshold" = "1", count(), Live;
+};
+
 /// Settings of earlier versions of Coterie, which their files may still have.
 pub(crate) static REMOVED: &[Parameter] = inert! {
     "region-auto-resync" = "", Kind::Obsolete, AtStart;
@@ -373,8 +454,16 @@ pub(crate) static ELSEWHERE: &[Parameter] = elsewhere! {
         "RDMA is not supported, so its clients could not connect: use 'port' or 'tls-port'";
     "unixsocketgroup" = &[""], AtStart =>
         "'unixsocketperm' would apply to a different group: put the socket into a setgid directory of the group you want";
-    "loadmodule" = &[], AtStart =>
-        "there are no modules: remove this setting. Functions (FUNCTION LOAD) and scripts run inside the server";
+    "preload-file" = &[""], AtStart =>
+        "the server would start without this file's data: load it with 'coterie-ctl import'";
+    "tls-expected-peer-name" = &[""], Live =>
+        "the names in other nodes' certificates would not be checked against it: use 'tls-cluster-server-names'";
+    "json-auto-create-deep-paths" = &["no"], Live =>
+        "writes below a missing object would have no effect: create the object first";
+    "search-default-scorer" = &["BM25STD"], Live =>
+        "results would be ranked in another way: give queries the option SCORER";
+    "search-ext-load" = &[""], AtStart =>
+        "extensions of search can't be loaded: remove this setting";
     "sentinel" = &[], AtStart =>
         "no separate Sentinel is needed: the nodes detect failures themselves, and each answers Sentinel clients, \
          also on a 'sentinel-port'; 'sentinel-master-name' sets the master name that clients ask for";
@@ -404,3 +493,35 @@ mod tests {
         }
     }
 }
+
+/// The libraries of the modules of Redis and Valkey whose types are built in.
+const BUILT_IN: [&str; 7] = [
+    "redisbloom.so",
+    "redisearch.so",
+    "redistimeseries.so",
+    "rejson.so",
+    "libjson.so",
+    "libsearch.so",
+    "libvalkey_bloom.so",
+];
+
+/// Accepts a built-in module, unless arguments follow it: those are settings, which would be lost.
+pub(crate) static LOAD_MODULE: Parameter = Parameter {
+    name: "loadmodule",
+    group: GROUP,
+    doc: DOC,
+    default: "",
+    kind: Kind::Only(&[]),
+    change: AtStart,
+    secret: false,
+    aliases: &[],
+    get: |_| String::new(),
+    set: |_, line| {
+        let is_library = |word: &str| BUILT_IN.iter().any(|it| Path::new(word).ends_with(it));
+        match line.split(' ').position(is_library) {
+            None => Err(ValueError::OTHER_MODULE),
+            Some(place) if place + 1 < line.split(' ').count() => Err(ValueError::MODULE_ARGUMENTS),
+            Some(_) => Ok(()),
+        }
+    },
+};

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use crate::error::{ConfigError, Place, ValueError};
-use crate::inert::{self, ELSEWHERE, INERT, NEWER, REMOVED};
+use crate::inert::{self, ELSEWHERE, INERT, LATEST, LOAD_MODULE, MODULES, NEWER, REMOVED};
 use crate::kind::Kind;
 use crate::source::Source;
 use crate::table::{CLUSTER_ENABLED, Config, PARAMETERS, TESTS};
@@ -156,8 +156,11 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Parameter> {
         .iter()
         .chain(INERT)
         .chain(NEWER)
+        .chain(LATEST)
+        .chain(MODULES)
         .chain(REMOVED)
         .chain(ELSEWHERE)
+        .chain([&LOAD_MODULE])
 }
 
 /// Returns all parameters under all their names, aliases included.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use coterie_base::text::{quoted, split_quoted};
 
-use crate::error::{ConfigError, RewriteError, ValueError};
+use crate::error::{ConfigError, Place, RewriteError, ValueError};
 use crate::file::{place, strange_space};
 use crate::kind::Kind;
 use crate::loading::{Loading, absolute};
@@ -23,34 +23,43 @@ struct Line {
     values: Vec<String>,
 }
 
+impl Line {
+    fn is_include(&self) -> bool {
+        self.name.eq_ignore_ascii_case("include")
+    }
+}
+
 /// Applies the settings in the text of a redis.conf.
 pub(crate) fn apply(path: &Path, text: &str, loading: &mut Loading) -> Result<(), ConfigError> {
-    for line in lines(path, text)? {
-        let place = place(path, text, line.start);
-        if line.name.eq_ignore_ascii_case("include") {
-            for pattern in &line.values {
-                loading.include(pattern, place.clone())?;
-            }
-            continue;
-        }
-        let Some(entry) = lookup(&line.name) else {
-            return Err(match strange_space(&line.name) {
-                Some(message) => ConfigError::Syntax { place, message },
-                None => unknown_error(place, &line.name, str::to_owned),
-            });
-        };
-        let text = entry
-            .parameter
-            .kind
-            .joined(&line.values)
-            .map_err(|expected| {
-                let place = place.clone();
-                let message = format!("{} takes {expected}", entry.name());
-                ConfigError::Syntax { place, message }
-            })?;
-        loading.add_line(Assignment { entry, text, place })?;
+    let mut lines = lines(path, text)?;
+    if lines
+        .iter()
+        .all(|it| lookup(&it.name).is_none() && !it.is_include())
+    {
+        // This may be another file, such as a private key, of which the errors should show little.
+        lines.truncate(1);
     }
-    Ok(())
+    let apply = |line: &Line| apply_line(line, place(path, text, line.start), loading);
+    ConfigError::of_all(lines.iter().map(apply))
+}
+
+fn apply_line(line: &Line, place: Place, loading: &mut Loading) -> Result<(), ConfigError> {
+    if line.is_include() {
+        return (line.values.iter()).try_for_each(|it| loading.include(it, place.clone()));
+    }
+    let Some(entry) = lookup(&line.name) else {
+        return Err(match strange_space(&line.name) {
+            Some(message) => ConfigError::Syntax { place, message },
+            None => unknown_error(place, &line.name, str::to_owned),
+        });
+    };
+    match entry.parameter.kind.joined(&line.values) {
+        Ok(text) => loading.add_line(Assignment { entry, text, place }),
+        Err(expected) => {
+            let message = format!("{} takes {expected}", entry.name());
+            Err(ConfigError::Syntax { place, message })
+        }
+    }
 }
 
 fn lines(path: &Path, text: &str) -> Result<Vec<Line>, ConfigError> {

@@ -7,7 +7,8 @@ use crate::Config;
 /// The name of a parameter, a value of Redis or Valkey, and its replacement.
 pub(crate) struct Substitute(&'static str, &'static str, pub(crate) &'static str);
 
-static SUBSTITUTES: [Substitute; 6] = [
+static SUBSTITUTES: [Substitute; 10] = [
+    Substitute("cluster-replica-no-failover", "if-empty", "no"),
     Substitute("log-format", "legacy", "text"),
     Substitute("log-format", "logfmt", "text"),
     Substitute("loglevel", "nothing", "warning"),
@@ -16,6 +17,9 @@ static SUBSTITUTES: [Substitute; 6] = [
     // The same keys may be evicted, in another order.
     Substitute("maxmemory-policy", "allkeys-lrm", "allkeys-lru"),
     Substitute("maxmemory-policy", "volatile-lrm", "volatile-lru"),
+    Substitute("rdbcompression", "lz4", "yes"),
+    Substitute("rdbcompression", "lzf", "yes"),
+    Substitute("rdbcompression", "zstd", "yes"),
 ];
 
 /// Returns the substitute for a value of a parameter, if it needs one.

@@ -15,14 +15,13 @@ use crate::table::Config;
 /// Applies the settings in the text of a file.
 pub(crate) fn apply(path: &Path, text: &str, config: &mut Config) -> Result<(), ConfigError> {
     let mut named = Named::default();
-    for item in items(path, text)? {
+    ConfigError::of_all(items(path, text)?.into_iter().map(|item| {
         let entry = named.add(&item.name, place(path, text, item.key_span.start))?;
         item.assign(entry, config).map_err(|reason| {
             let place = place(path, text, item.value_span.start);
             value_error(entry, place, reason)
-        })?;
-    }
-    Ok(())
+        })
+    }))
 }
 
 /// One `key = value` of a file.

@@ -97,6 +97,14 @@ fn what_is_not_there_is_refused_with_another_way() {
     for (line, way) in [
         ("rename-command CONFIG secret", "-flushall"),
         ("loadmodule /usr/lib/x.so a b", "FUNCTION LOAD"),
+        ("loadmodule /usr/lib/not-rejson.so", "FUNCTION LOAD"),
+        ("loadmodule redisbloom.so ERROR_RATE 0.1", "bf-error-rate"),
+        ("preload-file rdb:dump.rdb", "coterie-ctl import"),
+        (
+            "tls-expected-peer-name node.example",
+            "tls-cluster-server-names",
+        ),
+        ("json-auto-create-deep-paths yes", "create the object"),
         ("min-replicas-to-write 1", "write-quorum"),
         ("stream-idmp-duration 600", "XCFGSET"),
         ("sentinel monitor a 192.0.2.1 6379 2", "Sentinel"),
@@ -113,6 +121,46 @@ fn what_is_not_there_is_refused_with_another_way() {
         );
     }
     assert!(lookup("loadmodule").is_some_and(|entry| !entry.is_shown()));
+}
+
+#[test]
+fn the_settings_of_the_latest_redis_and_valkey_are_known() {
+    let text = "backupdirname backupdir\nhash-min-template-entries 4\nrepl-compression 3\nrepl-compression zstd\n\
+        rdbcompression lz4\nsearch-workers 8\njson-auto-create-deep-paths no\nloadmodule ./modules/redisjson/rejson.so\n\
+        loadmodule \"/my modules/libvalkey_bloom.so\"\nport 7000";
+    let config = from_file(text).unwrap();
+    let without_effect = [
+        "hash-min-template-entries",
+        "repl-compression",
+        "search-workers",
+    ];
+    assert_eq!(
+        (config.port, &config.without_effect()[..]),
+        (7000, &without_effect[..])
+    );
+}
+
+#[test]
+fn one_run_reports_all_refused_lines() {
+    for text in [
+        "prot 1\nhz 10\nimport-mode yes\nport x",
+        "prot = 1\nhz = 10\nimport-mode = true\nport = 'x'",
+    ] {
+        let error = from_file(text).unwrap_err();
+        let lines = error.lines().map(|it| it.split(':').nth(1).unwrap());
+        assert_eq!(Vec::from_iter(lines), ["1", "3", "4"], "{error}");
+    }
+    let many = format!("hz 10\n{}", "prot 1\n".repeat(100_000));
+    assert_eq!(from_file(&many).unwrap_err().lines().count(), 50);
+}
+
+#[test]
+fn errors_show_only_the_first_line_of_a_file_without_settings() {
+    let error = from_file("BEGIN KEY\nsecret\nEND KEY").unwrap_err();
+    assert!(
+        error.contains("BEGIN") && !error.contains("secret"),
+        "{error}"
+    );
 }
 
 #[test]
