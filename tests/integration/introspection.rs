@@ -244,6 +244,29 @@ fn the_digest_tells_data_apart() {
 }
 
 #[test]
+fn the_time_between_the_commands_of_a_script_counts_for_the_script_alone() {
+    let server = Server::subject();
+    let mut connection = server.connect();
+    // It goes by the server's clock, so these are lower bounds on any machine.
+    let script = "local function spin()
+            local function now() local t = redis.call('TIME') return t[1] * 1e6 + t[2] end
+            local began = now()
+            repeat for i = 1, 200000 do end until now() - began > 100000
+        end
+        spin() redis.call('SET', 'k', 1) spin()";
+    connection.call(&["EVAL", script, "0"]);
+    let stats = connection.run("INFO commandstats").text();
+    let microseconds = |command: &str| -> u64 {
+        let (_, line) = stats.split_once(&format!("cmdstat_{command}:")).unwrap();
+        let mut fields = line.split(',');
+        let field = fields.find_map(|it| it.strip_prefix("usec=")).unwrap();
+        field.parse().unwrap()
+    };
+    let [script, time, set] = ["eval", "time", "set"].map(microseconds);
+    assert!(script >= 200_000 && time + set < script / 2, "{stats}");
+}
+
+#[test]
 fn spikes_and_slow_commands_are_remembered() {
     let server = Server::subject();
     let mut connection = server.connect();

@@ -71,6 +71,8 @@ impl ClientTransaction<'_> {
         may_go_on: &dyn Fn() -> bool,
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
+        // The time since the last command belongs to the script.
+        self.batch.ticks = self.node.ticks.raw();
         self.execute(command, request, 0, Some(may_go_on), out)
     }
 
@@ -200,7 +202,7 @@ impl ClientTransaction<'_> {
         request: Request<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), CommandError> {
-        let start = out.len();
+        let (start, began) = (out.len(), self.batch.ticks);
         self.commands = self.commands.saturating_add(1);
         if !self.is_repeated() {
             show_script(self.node, self.session, command.spec, request);
@@ -228,6 +230,8 @@ impl ClientTransaction<'_> {
         // Its end has a number of its own, since an earlier attempt may have missed in the middle of it.
         self.commands = self.commands.saturating_add(1);
         if !self.is_repeated() {
+            // As in Redis, a script's time includes that of its commands.
+            self.batch.ticks = began;
             finish(
                 self.node,
                 self.session,
