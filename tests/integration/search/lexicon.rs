@@ -96,6 +96,34 @@ fn synonyms_end_with_their_index_and_dictionaries_with_a_flush() {
 }
 
 #[test]
+fn a_suggestion_keeps_its_payload_until_it_gets_another() {
+    let (_server, mut client) = written();
+    for (options, payload) in [
+        (&[][..], "doc:a"),
+        (&["INCR"], "doc:a"),
+        (&["PAYLOAD", ""], "doc:a"),
+        (&["PAYLOAD", "doc:b"], "doc:b"),
+    ] {
+        client.call(&[&["FT.SUGADD", "titles", "Refunds", "7"], options].concat());
+        let found = flat(&client.run("FT.SUGGET titles ref WITHPAYLOADS"));
+        assert_eq!(found, format!("Refunds {payload}"), "{options:?}");
+    }
+}
+
+#[test]
+fn trim_drops_the_suggestions_below_a_tenth_of_the_best() {
+    let (_server, mut client) = written();
+    let lines = [
+        "FT.SUGADD s ab 100",
+        "FT.SUGADD s ac 11",
+        "FT.SUGADD s ad 9",
+    ];
+    run(&mut client, &lines);
+    assert_eq!(flat(&client.run("FT.SUGGET s a OPTIMIZE")), "ab ac ad");
+    assert_eq!(flat(&client.run("FT.SUGGET s a TRIM")), "ab ac");
+}
+
+#[test]
 fn suggestions_and_changes_of_dictionaries_mix_in_a_transaction() {
     let (_server, mut client) = written();
     let lines = [

@@ -13,6 +13,9 @@ const PREFIX_BYTES_MAX: usize = 1024;
 /// The nanoseconds for folding a byte.
 const FOLD_WORK: usize = 20;
 
+/// `TRIM` drops the suggestions whose score is less than the best one divided by this.
+const TRIM_FACTOR: f64 = 10.0;
+
 const INVALID_SCORE: Error = Error::line("ERR invalid score");
 
 impl From<crate::Error> for Error {
@@ -26,11 +29,11 @@ pub fn add(call: &mut Call<'_, '_>) -> Outcome {
     let (key, text) = (call.request.arg(1), call.request.arg(2));
     let mut score = parse_f64(call.request.arg(3)).ok_or(INVALID_SCORE)? as f32;
     let options = Vec::from_iter(call.request.iter().skip(4));
-    let (mut options, mut increments, mut payload) = (Args::new(&options), false, None);
+    let (mut options, mut increments, mut payload) = (Args::new(&options), false, &[][..]);
     while let Some(option) = options.keyword() {
         match option.as_str() {
             "INCR" => increments = true,
-            "PAYLOAD" => payload = Some(options.value(&option)?),
+            "PAYLOAD" => payload = options.value(&option)?,
             other => return Err(args::unknown(other).into()),
         }
     }
@@ -39,9 +42,12 @@ pub fn add(call: &mut Call<'_, '_>) -> Outcome {
     let known = suggestions.and_then(|it| it.by_text.get(text));
     if let Some(known) = known.filter(|_| increments) {
         score += known.score;
-        payload = payload.or(Some(known.payload()));
     }
-    let edit = Edit::set(text, score, payload.unwrap_or_default()).map_err(|_| INVALID_SCORE)?;
+    // As in Redis, only another payload replaces the old one.
+    if let Some(known) = known.filter(|_| payload.is_empty()) {
+        payload = known.payload();
+    }
+    let edit = Edit::set(text, score, payload).map_err(|_| INVALID_SCORE)?;
     match suggestions {
         // Redis ignores an empty string.
         _ if text.is_empty() => {}
@@ -79,20 +85,23 @@ pub fn count(call: &mut Call<'_, '_>) -> Outcome {
     Ok(())
 }
 
-/// `FT.SUGGET key prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX count]`
+/// `FT.SUGGET key prefix [FUZZY] [WITHSCORES] [WITHPAYLOADS] [MAX count] [TRIM] [OPTIMIZE]`
 pub fn get(call: &mut Call<'_, '_>) -> Outcome {
     let (prefix, options) = (
         call.request.arg(2),
         Vec::from_iter(call.request.iter().skip(3)),
     );
     at_most(prefix.len(), PREFIX_BYTES_MAX, "The size of the prefix")?;
-    let (mut options, mut count) = (Args::new(&options), 5);
+    let (mut options, mut count, mut trims) = (Args::new(&options), 5, false);
     let (mut is_fuzzy, mut with_scores, mut with_payloads) = (false, false, false);
     while let Some(option) = options.keyword() {
         match option.as_str() {
             "FUZZY" => is_fuzzy = true,
             "WITHSCORES" => with_scores = true,
             "WITHPAYLOADS" => with_payloads = true,
+            "TRIM" => trims = true,
+            // Redis ignores it, too.
+            "OPTIMIZE" => {}
             "MAX" => count = options.count(&option)?,
             other => return Err(args::unknown(other).into()),
         }
@@ -101,7 +110,10 @@ pub fn get(call: &mut Call<'_, '_>) -> Outcome {
         call.reply.array(0);
         return Ok(());
     };
-    let best = suggestions.best((prefix, is_fuzzy), count, call.host)?;
+    let mut best = suggestions.best((prefix, is_fuzzy), count, call.host)?;
+    if let Some(&(_, top)) = best.first().filter(|(_, top)| trims && *top > 0.0) {
+        best.retain(|(_, score)| f64::from(*score) >= f64::from(top) / TRIM_FACTOR);
+    }
     let parts = 1 + usize::from(with_scores) + usize::from(with_payloads);
     call.reply.array(best.len() * parts);
     for (text, score) in best {
