@@ -44,6 +44,11 @@ pub trait Header: Clone + PartialEq + Send + Sync + 'static {
 
     fn read_rdb(fields: &mut Fields<'_>) -> Result<Sketch<Self>, Malformed>;
 
+    /// Reads a value in another encoding than [`Self::RDB_VERSION`].
+    fn read_other_rdb(_version: u16, _fields: &mut Fields<'_>) -> Result<Sketch<Self>, Malformed> {
+        Err(Malformed)
+    }
+
     #[inline]
     fn checked(self) -> Result<Self, Malformed> {
         require(self.is_valid() && self.array_bytes() <= ARRAY_BYTES_MAX)?;
@@ -148,9 +153,11 @@ impl<H: Header> DataType for Type<H> {
     }
 
     fn read_rdb(&self, version: u16, fields: &[RdbField<'_>]) -> Result<Arc<dyn Value>, Malformed> {
-        require(version == H::RDB_VERSION)?;
         let mut fields = Fields(fields);
-        let sketch = H::read_rdb(&mut fields)?;
+        let sketch = match version == H::RDB_VERSION {
+            true => H::read_rdb(&mut fields)?,
+            false => H::read_other_rdb(version, &mut fields)?,
+        };
         require(fields.0.is_empty())?;
         Ok(Arc::new(sketch))
     }

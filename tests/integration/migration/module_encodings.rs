@@ -64,6 +64,21 @@ fn documents_in_the_encodings_of_redisjson_1_and_2_0_are_read() {
 }
 
 #[test]
+fn a_count_min_sketch_with_a_cell_size_is_read_if_that_is_four() {
+    // One counter, whose bytes are "aaaa".
+    let sketch = |size| record("s", &value("CMSk-TYPE", 1, &format!("1 1 7 {size} aaaa")));
+    let (server, mut client) = server();
+    for size in [1, 8] {
+        let error = import(&server, &file("REDIS0017", &[&sketch(size)]), "");
+        has(&error.unwrap_err(), "\"s\"");
+    }
+    import(&server, &file("REDIS0017", &[&sketch(4)]), "").unwrap();
+    let count = u32::from_le_bytes(*b"aaaa").to_string();
+    assert_eq!(run(&mut client, &["CMS.QUERY s item"]), count);
+    assert_eq!(run(&mut client, &["CMS.INFO s"]), "width 1 depth 1 count 7");
+}
+
+#[test]
 fn series_without_chunks_keep_their_samples_and_the_loss_of_their_rules_is_named() {
     let rest = "1 room hall  1 hourly 10 3 10 1.5  2 10 1.5 12 2.5";
     for (version, options, encoding) in [(0, "", "uncompressed"), (1, "0", "compressed")] {

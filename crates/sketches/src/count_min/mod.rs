@@ -10,9 +10,11 @@ use crate::grid::Grid;
 use crate::pages::{Pages, Words};
 use crate::patch;
 use crate::rdb::Fields;
-use crate::sketch::{Header, Sketch};
+use crate::sketch::{Header, Sketch, require};
 
 const COUNTER_BYTES: usize = size_of::<u32>();
+/// The encoding of Redis 8.12, which has the size of a counter before the counters.
+const RDB_WITH_CELL_SIZE: u16 = 1;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct CountMin {
@@ -51,6 +53,19 @@ impl CountMin {
             });
         }
         estimate
+    }
+
+    fn read_header(fields: &mut Fields<'_>) -> Result<Self, Malformed> {
+        let (width, depth, total) = (fields.number()?, fields.number()?, fields.number()?);
+        let grid = Grid { width, depth };
+        Ok(CountMin { grid, total })
+    }
+
+    fn read_counters(self, fields: &mut Fields<'_>) -> Result<Sketch<Self>, Malformed> {
+        let mut sketch = Sketch::new(self)?;
+        let counters = fields.text_of_length(self.array_bytes())?;
+        sketch.array.write(0, counters);
+        Ok(sketch)
     }
 }
 
@@ -118,14 +133,13 @@ impl Header for CountMin {
     }
 
     fn read_rdb(fields: &mut Fields<'_>) -> Result<Sketch<Self>, Malformed> {
-        let (width, depth, total) = (fields.number()?, fields.number()?, fields.number()?);
-        let mut sketch = Sketch::new(CountMin {
-            grid: Grid { width, depth },
-            total,
-        })?;
-        sketch
-            .array
-            .write(0, fields.text_of_length(sketch.header.array_bytes())?);
-        Ok(sketch)
+        CountMin::read_header(fields)?.read_counters(fields)
+    }
+
+    fn read_other_rdb(version: u16, fields: &mut Fields<'_>) -> Result<Sketch<Self>, Malformed> {
+        require(version == RDB_WITH_CELL_SIZE)?;
+        let header = CountMin::read_header(fields)?;
+        require(fields.number::<usize>()? == COUNTER_BYTES)?;
+        header.read_counters(fields)
     }
 }
