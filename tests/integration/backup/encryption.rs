@@ -13,6 +13,9 @@ use super::tool::{Backup, number, small_server};
 const KEY: &str = "AGE-SECRET-KEY-1QYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZ9K4CN";
 const OTHER_KEY: &str =
     "AGE-SECRET-KEY-1QGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQYQSZQGPQ0N3JDM";
+/// Its bytes are all 3.
+const POST_QUANTUM_KEY: &str =
+    "AGE-SECRET-KEY-PQ-1QVPSXQCRQVPSXQCRQVPSXQCRQVPSXQCRQVPSXQCRQVPSXQCRQVPSS0GF43";
 
 #[test]
 fn an_encrypted_backup_is_read_and_continued_only_with_its_key() {
@@ -106,6 +109,22 @@ fn an_interrupted_run_leaves_no_temporary_files() {
     }
     other.run(&line, server.port());
     assert_eq!(count(), 0);
+}
+
+#[test]
+fn a_file_with_both_kinds_of_keys_reads_a_backup_but_writes_none() {
+    let (original, target, backup) = (small_server(), small_server(), Backup::new());
+    let both = format!("{POST_QUANTUM_KEY}\n{KEY}");
+    let [old, both] = [("old", KEY), ("both", &both)].map(|(name, text)| {
+        fs::write(backup.path(name), text).expect("a file");
+        format!("--encryption-key {}", backup.path(name).display())
+    });
+    run(&mut original.connect(), &["SET a 1"]);
+    backup.run(&format!("backup {old}"), original.port());
+    backup.refuses(&format!("backup {both}"), original.port(), "one kind");
+    backup.run(&format!("backup --verify {both}"), original.port());
+    backup.run(&format!("restore {both}"), target.port());
+    assert_eq!(target.connect().run("GET a").text(), "1");
 }
 
 #[test]

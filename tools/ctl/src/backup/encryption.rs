@@ -19,6 +19,10 @@ pub enum KeyError {
     Missing(PathBuf),
     #[error("{} is encrypted with another key", .0.display())]
     Wrong(PathBuf),
+    #[error(
+        "a backup can't be encrypted with both post-quantum keys and others. Give --encryption-key a file with one kind"
+    )]
+    Mixed,
 }
 
 /// The secret keys of an identity file. Each of them can decrypt what is written.
@@ -34,19 +38,25 @@ impl Key {
         let read = || -> Result<Key, Box<dyn std::error::Error>> {
             let file = IdentityFile::from_buffer(BufReader::new(File::open(path)?))?;
             let recipients = file.to_recipients()?;
-            let key = Key {
+            if recipients.is_empty() {
+                return Err("it has no key".into());
+            }
+            Ok(Key {
                 identities: file.into_identities()?,
                 recipients,
                 temp_dir,
-            };
-            // An empty file fails here, and not after a whole backup.
-            key.encrypt(io::empty(), io::sink())?;
-            Ok(key)
+            })
         };
         read().map_err(|error| KeyError::Unusable {
             path: path.to_owned(),
             reason: error.to_string(),
         })
+    }
+
+    /// Fails if the keys can only decrypt: age does not let an X25519 key weaken a post-quantum one.
+    pub fn check_can_encrypt(&self) -> Result<(), KeyError> {
+        let tried = self.encrypt(io::empty(), io::sink());
+        tried.map(drop).map_err(|_| KeyError::Mixed)
     }
 
     pub fn encrypt<W: Write>(&self, mut plain: impl Read, out: W) -> io::Result<W> {

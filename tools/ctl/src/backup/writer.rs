@@ -36,6 +36,9 @@ enum Kind<'a> {
 
 impl<'a> Writer<'a> {
     pub fn open(backup: &'a Location) -> Result<Writer<'a>, BackupError> {
+        if let Some(key) = &backup.key {
+            key.check_can_encrypt()?;
+        }
         let kind = match backup.bucket.as_deref() {
             None => Kind::Directory {
                 _lock: lock(&backup.path)?,
