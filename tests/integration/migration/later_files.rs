@@ -134,9 +134,21 @@ fn compressed(plain: &[u8]) -> Vec<u8> {
     frame.finish().unwrap()
 }
 
+fn in_zstandard(plain: &[u8]) -> Vec<u8> {
+    let mut frame = zstd::Encoder::new(b"VCS\x01\x02\0\x01".to_vec(), 0).unwrap();
+    frame.include_checksum(true).unwrap();
+    frame.write_all(plain).unwrap();
+    frame.finish().unwrap()
+}
+
 #[test]
 fn a_compressed_file_of_valkey_is_read_also_as_the_base_of_commands() {
-    let bytes = compressed(&file("VALKEY081", &[&many_keys(), KEY]));
+    let plain = file("VALKEY081", &[&many_keys(), KEY]);
+    loads_alone_and_before_commands(compressed(&plain));
+    loads_alone_and_before_commands(in_zstandard(&plain));
+}
+
+fn loads_alone_and_before_commands(bytes: Vec<u8>) {
     loads(&bytes, |client| {
         assert_eq!(run(client, &["DBSIZE"]), "12001");
         assert_eq!(run(client, &["GET 11999"]), format!("{:060}", 11_999));
@@ -158,6 +170,11 @@ fn damage_in_a_compressed_file_is_told_from_an_unknown_codec() {
     let key = long.windows(KEY.len()).position(|it| it == KEY).unwrap();
     long[key] = 0x63;
     has(&refusal(&long), "damaged");
+
+    let mut bytes = in_zstandard(&file("VALKEY081", &[KEY]));
+    has(&refusal(&bytes[..bytes.len() - 2]), "truncated");
+    *bytes.last_mut().unwrap() ^= 1;
+    has(&refusal(&bytes), "damaged");
 }
 
 fn inline(lines: &[&str]) -> Vec<u8> {

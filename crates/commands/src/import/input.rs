@@ -1,22 +1,56 @@
 //! The bytes of an RDB file, which Valkey may have compressed as a whole.
 
 use std::fs::File;
-use std::io::{self, Chain, Cursor, Read};
+use std::io::{self, BufRead, Chain, Cursor, Read};
 use std::os::unix::fs::FileExt;
 
 use coterie_rdb::file::Trailer;
 use lz4_flex::frame::FrameDecoder;
+use zstd::stream::raw::{self, Operation};
 
 /// The beginning of Valkey's envelope. Its version, the codec, a reserved byte and the kind of contents follow.
 pub(super) const ENVELOPE: &[u8] = b"VCS";
 /// The envelope of an RDB file in one LZ4 frame.
 const RDB_IN_LZ4: &[u8] = b"VCS\x01\x01\x00\x01";
+/// The envelope of an RDB file in one Zstandard frame.
+const RDB_IN_ZSTD: &[u8] = b"VCS\x01\x02\x00\x01";
+const ZSTD_BLOCK_BYTES: usize = 128 << 10;
 
 pub(super) enum Input<R: Read> {
     /// It begins with the bytes that were read in search of an envelope.
     Plain(Chain<Cursor<Vec<u8>>, R>),
     /// The decoder reads no further than it must, so the file's position stays meaningful. `None` after the frame.
     Lz4(Option<Box<FrameDecoder<R>>>),
+    Zstd(ZstdFrame<R>),
+}
+
+/// Decodes one frame. The library's reader would buffer what follows it, such as the commands of an append-only file.
+pub(super) struct ZstdFrame<R> {
+    file: R,
+    decoder: raw::Decoder<'static>,
+    unread: Cursor<Vec<u8>>,
+    is_over: bool,
+}
+
+impl<R: Read> Read for ZstdFrame<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while !self.is_over && !out.is_empty() {
+            let status = (self.decoder.run_on_buffers(self.unread.fill_buf()?, out))
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            self.unread.consume(status.bytes_read);
+            self.is_over = status.remaining == 0;
+            if status.bytes_written > 0 {
+                return Ok(status.bytes_written);
+            }
+            if self.unread.fill_buf()?.is_empty() {
+                // The decoder asks for nothing beyond the frame.
+                let mut next = vec![0; status.remaining.min(ZSTD_BLOCK_BYTES)];
+                self.file.read_exact(&mut next)?;
+                self.unread = Cursor::new(next);
+            }
+        }
+        Ok(0)
+    }
 }
 
 impl<R: Read> Input<R> {
@@ -25,6 +59,12 @@ impl<R: Read> Input<R> {
         (file.by_ref().take(RDB_IN_LZ4.len() as u64)).read_to_end(&mut start)?;
         match start.strip_prefix(ENVELOPE) {
             _ if start == RDB_IN_LZ4 => Ok(Input::Lz4(Some(Box::new(FrameDecoder::new(file))))),
+            _ if start == RDB_IN_ZSTD => Ok(Input::Zstd(ZstdFrame {
+                file,
+                decoder: raw::Decoder::new()?,
+                unread: Cursor::default(),
+                is_over: false,
+            })),
             Some([version, codec, flags, kind]) => Err(io::Error::new(
                 io::ErrorKind::Unsupported,
                 format!(
@@ -37,7 +77,7 @@ impl<R: Read> Input<R> {
     }
 
     pub fn is_compressed(&self) -> bool {
-        matches!(self, Input::Lz4(_))
+        !matches!(self, Input::Plain(_))
     }
 }
 
@@ -45,6 +85,7 @@ impl<R: Read> Read for Input<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match self {
             Input::Plain(file) => file.read(out),
+            Input::Zstd(frame) => frame.read(out),
             Input::Lz4(None) => Ok(0),
             Input::Lz4(Some(frame)) => {
                 let count = frame.read(out)?;
