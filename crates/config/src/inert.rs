@@ -469,31 +469,6 @@ pub(crate) static ELSEWHERE: &[Parameter] = elsewhere! {
          also on a 'sentinel-port'; 'sentinel-master-name' sets the master name that clients ask for";
 };
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn save_points_are_pairs() {
-        assert_eq!(save_points(" 60 1  300 0 ").as_deref(), Some("60 1 300 0"));
-        assert_eq!(save_points("").as_deref(), Some(""));
-        for wrong in ["1", "0 1", "1 -1", "a b", "1 2 3"] {
-            assert_eq!(save_points(wrong), None, "{wrong}");
-        }
-    }
-
-    #[test]
-    fn several_words_are_put_in_order() {
-        let read = |text| checked(&WHEN_STOPPED, text).ok();
-        assert_eq!(read("NOW save").as_deref(), Some("save now"));
-        assert_eq!(read("default now").as_deref(), Some("now"));
-        assert_eq!(read("default").as_deref(), Some("default"));
-        for wrong in ["", "now x", "save nosave"] {
-            assert_eq!(read(wrong), None, "{wrong}");
-        }
-    }
-}
-
 /// The libraries of the modules of Redis and Valkey whose types are built in.
 const BUILT_IN: [&str; 7] = [
     "redisbloom.so",
@@ -525,3 +500,28 @@ pub(crate) static LOAD_MODULE: Parameter = Parameter {
         }
     },
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn save_points_are_pairs() {
+        assert_eq!(save_points(" 60 1  300 0 ").as_deref(), Some("60 1 300 0"));
+        assert_eq!(save_points("").as_deref(), Some(""));
+        for wrong in ["1", "0 1", "1 -1", "a b", "1 2 3"] {
+            assert_eq!(save_points(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn several_words_are_put_in_order() {
+        let read = |text| checked(&WHEN_STOPPED, text).ok();
+        assert_eq!(read("NOW save").as_deref(), Some("save now"));
+        assert_eq!(read("default now").as_deref(), Some("now"));
+        assert_eq!(read("default").as_deref(), Some("default"));
+        for wrong in ["", "now x", "save nosave"] {
+            assert_eq!(read(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -85,11 +85,10 @@ impl Loading {
             return Err(ConfigError::Syntax { place, message });
         }
         self.depth += 1;
-        for path in matching(Path::new(pattern)) {
-            file::load(&path, self)?;
-        }
+        let paths = matching(Path::new(pattern));
+        let loaded = ConfigError::of_all(paths.iter().map(|path| file::load(path, self)));
         self.depth -= 1;
-        Ok(())
+        loaded
     }
 }
 

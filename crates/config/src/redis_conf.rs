@@ -45,7 +45,8 @@ pub(crate) fn apply(path: &Path, text: &str, loading: &mut Loading) -> Result<()
 
 fn apply_line(line: &Line, place: Place, loading: &mut Loading) -> Result<(), ConfigError> {
     if line.is_include() {
-        return (line.values.iter()).try_for_each(|it| loading.include(it, place.clone()));
+        let include = |pattern: &String| loading.include(pattern, place.clone());
+        return ConfigError::of_all(line.values.iter().map(include));
     }
     let Some(entry) = lookup(&line.name) else {
         return Err(match strange_space(&line.name) {

@@ -15,11 +15,10 @@ use crate::table::Config;
 
 /// Applies the settings in the text of a file.
 pub(crate) fn apply(path: &Path, text: &str, config: &mut Config) -> Result<(), ConfigError> {
-    for item in items(path, text)? {
+    ConfigError::of_all(items(path, text)?.iter().map(|item| {
         let invalid = |reason| value_error(item.entry, place(path, item.start), reason);
-        item.assign(config).map_err(invalid)?;
-    }
-    Ok(())
+        item.assign(config).map_err(invalid)
+    }))
 }
 
 /// One `name: value` of a file.

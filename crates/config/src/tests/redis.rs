@@ -155,6 +155,19 @@ fn one_run_reports_all_refused_lines() {
 }
 
 #[test]
+fn one_run_reports_the_errors_of_all_included_files() {
+    let directory = tempfile::tempdir().unwrap();
+    for number in 0..20 {
+        std::fs::write(directory.path().join(format!("{number}.conf")), "port x").unwrap();
+    }
+    let one = format!("include {}/0.conf\n", directory.path().display());
+    for text in [one.repeat(20), one.replace("/0.conf", "/*.conf")] {
+        let error = from_file(&text).unwrap_err();
+        assert_eq!(error.matches(".conf:1:1: port:").count(), 20, "{error}");
+    }
+}
+
+#[test]
 fn errors_show_only_the_first_line_of_a_file_without_settings() {
     let error = from_file("BEGIN KEY\nsecret\nEND KEY").unwrap_err();
     assert!(
