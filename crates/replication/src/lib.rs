@@ -409,7 +409,7 @@ impl Replication {
                 linearizable::send_log(replication.clone(), to.clone())
             }));
             let replication = self.clone();
-            self.transport.spawn(supervised("merging-stream", move || {
+            self.transport.spawn(supervised("eventual-stream", move || {
                 eventual::send_log(replication.clone(), peer.clone())
             }));
         }

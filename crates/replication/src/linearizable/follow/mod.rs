@@ -35,7 +35,7 @@ use crate::commit::barrier::Local;
 use crate::streams::intake::{Intake, Message, Source, Taken};
 use crate::wire::Malformed;
 use crate::wire::compression::expand;
-use crate::wire::linearizable::{self, About, Batch, Item, ReplicaStatus};
+use crate::wire::linearizable::{self, Batch, Item, ReplicaStatus};
 
 /// Interval at which it is looked whether more parts of a batch can come.
 const PARTS_LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -213,6 +213,7 @@ impl Follower {
             Box::pin(self.miss_changes_of(batch.incarnation)).await;
         }
         self.everywhere = batch.about.everywhere;
+        let must_sync = batch.about.synced || replication.durability() == Durability::Always;
         let (mut statuses, mut logged) = (Vec::new(), None);
         if let Some(steps) = batch.take_steps() {
             if self.must_pause() {
@@ -231,7 +232,7 @@ impl Follower {
             let streams = &replication.linearizable.caught_up_streams;
             streams.lock().insert(from.node());
         }
-        let local = self.required_durability(batch.about, logged, &statuses);
+        let local = self.required_durability(must_sync, logged, &statuses);
         self.add_group_status(&mut statuses);
         let acknowledgement = linearizable::acknowledgement(batch.end, &statuses);
         let taken = Taken {
@@ -301,12 +302,12 @@ impl Follower {
     /// Returns how much of the own log must be stored or synced before a batch is acknowledged.
     fn required_durability(
         &self,
-        about: About,
+        must_sync: bool,
         logged: Option<LogOffset>,
         statuses: &[ReplicaStatus],
     ) -> Local {
         let (replication, mut local) = (&self.source.replication, Local::default());
-        match about.synced || replication.durability() == Durability::Always {
+        match must_sync {
             true => local.synced = logged,
             false => local.stored = logged,
         }
