@@ -75,7 +75,10 @@ fn a_watch_resumes_at_a_node_that_was_fully_resynchronized() {
     let sent = [0, 1].map(|node| cluster.statistic(node, "resync_full"));
     assert_ne!(sent, [Some(0); 2]);
 
-    let events = watcher.catch_up(&mut cluster.client(0));
-    assert!(events.iter().all(|it| it.kind() != EventType::Reset));
-    assert_eq!(summary(&events), "set a");
+    let client = &mut cluster.client(0);
+    cluster.eventually(|| {
+        let events = watcher.catch_up(client);
+        assert!(events.iter().all(|it| it.kind() != EventType::Reset));
+        watcher.compare(client, "*")
+    });
 }

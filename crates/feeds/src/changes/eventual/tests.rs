@@ -156,10 +156,10 @@ fn a_move_resets_only_marks_that_may_lack_collected_deletions() {
 
 #[test]
 fn a_full_resynchronization_resets_marks_only_as_part_of_a_move() {
-    for (is_moving_here, outcome) in [(false, "a=1"), (true, "lost")] {
+    for (is_moving_here, outcome) in [(false, "b=1"), (true, "lost")] {
         let directory = tempfile::tempdir().unwrap();
         let ((engine, mut mark), mut modes) = (eventual(directory.path()), Vec::new());
-        receive(&engine, 10, put(b"a", b"1", None));
+        receive(&engine, 10, put(b"b", b"1", None));
         engine.modes_of(PARTITION).encode(&mut modes);
         (engine.copy_modes(PARTITION, &modes, is_moving_here)).unwrap();
         assert_eq!(read(&engine, &mut mark), outcome);
