@@ -91,6 +91,7 @@ impl Engine {
         let end = self.log_sections(guards[0].version(), &payload);
         for guard in &mut guards {
             guard.change_replica(|replica| replica.lead(Position::new(term, end)));
+            guard.index_position(end);
             self.note_standing(guard);
         }
         Some(end)

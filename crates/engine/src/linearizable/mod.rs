@@ -230,6 +230,8 @@ impl Engine {
         start.encode(&mut payload);
         let end = self.log_linearizable(&mut guard, START, &payload);
         guard.change_replica(|replica| replica.lead(Position::new(term, end)));
+        // The change feed finds a term only by an anchor in it, and this one may end before the next anchor is due.
+        guard.index_position(end);
         self.note_standing(&guard);
         Some(end)
     }

@@ -84,7 +84,8 @@ impl Engine {
             encode_replica(replica, &mut payload);
         }
         encode_changes(&taken, &mut payload);
-        self.log_linearizable(&mut guard, JOINED, &payload);
+        let logged = self.log_linearizable(&mut guard, JOINED, &payload);
+        guard.index_position(logged);
         for change in lacking {
             self.waited_keys.changed(change.database, &change.effects);
         }

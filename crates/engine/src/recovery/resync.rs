@@ -9,7 +9,7 @@ use super::{Loader, Loading};
 use crate::linearizable::history::index_interval_bytes;
 use crate::records::payloads::LoggedChange;
 use crate::records::sections::Section;
-use crate::records::{Problem, REPLICA_STATE};
+use crate::records::{JOINED, Problem, REPLICA_STATE, START};
 
 impl Loader<'_> {
     /// Adds anchors before a record is replayed, if the log has grown enough since the `last` ones.
@@ -23,9 +23,9 @@ impl Loader<'_> {
         }
     }
 
-    /// Adds an anchor after a record with which a history may begin.
+    /// Adds an anchor after a record with which a history or a term may begin.
     pub(crate) fn index_after(&mut self, record: &Record<'_>) {
-        if record.kind == REPLICA_STATE
+        if matches!(record.kind, REPLICA_STATE | START | JOINED)
             && let Some(loading) = self.loading(record.partition)
         {
             loading.index_position(record.end());

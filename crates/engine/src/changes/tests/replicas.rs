@@ -247,6 +247,27 @@ fn a_former_replica_serves_only_changes_that_lead_to_a_committed_position() {
 }
 
 #[test]
+fn a_leader_that_was_deposed_without_its_vote_serves_its_own_term() {
+    for restarts in [false, true] {
+        let (directory, own) = (tempdir().unwrap(), Term::ZERO.next(Incarnation(1)));
+        let mut engine = retaining(directory.path());
+        let mut cursor = now(&engine);
+        engine.begin_linearizable(false);
+        lead(&engine, own);
+        write(&engine, NOW_MS, &[put("b", b"", None)]);
+        let last = now(&engine)[0];
+        for id in BOTH {
+            join(&engine, id, own.next(Incarnation(2)), Vec::new());
+        }
+        if restarts {
+            drop(engine);
+            engine = open(directory.path());
+        }
+        assert_eq!(read_until(&engine, &mut cursor, Some(last)), "b");
+    }
+}
+
+#[test]
 fn a_partial_resync_that_starts_over_as_a_full_one_leaves_the_gap_to_other_replicas() {
     for (term, takes_checkpoint) in [
         (SECOND, false),
