@@ -12,7 +12,7 @@ use coterie_protocol::internal::execute::ExecuteHead;
 use coterie_protocol::internal::handshake::Introduction;
 use coterie_protocol::internal::request_id::{self, RequestId};
 use coterie_protocol::internal::{Kind, NEWEST_VERSION, Reason, Refusal, Secret, Service};
-use coterie_protocol::{DatabaseId, OwnedRequest, Request};
+use coterie_protocol::{DatabaseId, OwnedRequest};
 
 fn one_node() -> Cluster {
     Cluster::start(Setup::new(1, Link::Loopback))

@@ -356,6 +356,11 @@ pub(crate) static LATEST: &[Parameter] = inert! {
     "tls-groups" = "", Kind::Text, Live;
 };
 
+/// Returns whether `CONFIG GET` shows a parameter only by its exact name, so that patterns match what they do in Redis 8.8.
+pub(crate) fn is_hidden(parameter: &Parameter) -> bool {
+    LATEST.iter().any(|it| std::ptr::eq(it, parameter))
+}
+
 /// Settings of the modules that come with Redis 8.12, as its `redis-full.conf` lists them.
 pub(crate) static MODULES: &[Parameter] = inert! {
     "json-legacy-rdb-depth-limit" = "no", Kind::Bool, Live;

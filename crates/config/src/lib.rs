@@ -211,7 +211,7 @@ impl Config {
                 .collect();
         }
         entries()
-            .filter(NamedParameter::is_shown)
+            .filter(|entry| entry.is_shown() && !inert::is_hidden(entry.parameter))
             .filter(|entry| glob::matches(pattern, entry.name().as_bytes(), Case::Insensitive))
             .map(|entry| (Cow::Borrowed(entry.name()), entry.get(self)))
             .collect()

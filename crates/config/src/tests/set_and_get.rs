@@ -332,8 +332,10 @@ fn get_matches_names_by_pattern() {
     );
     assert_eq!(
         names("*").len(),
-        entries().filter(NamedParameter::is_shown).count()
+        entries().filter(NamedParameter::is_shown).count() - crate::inert::LATEST.len()
     );
+    assert!(names("backupdir*").is_empty());
+    assert_eq!(names("backupdirname"), ["backupdirname"]);
     assert!(names("nosuch").is_empty() && names("maxmem\\*").is_empty());
     assert!(config.get(b"\xff").is_empty());
     // Settings that clients and tools read.
