@@ -85,7 +85,7 @@ fn scores_and_their_order_are_those_of_redis() {
 }
 
 #[test]
-fn only_an_increment_keeps_the_payload_and_the_last_deletion_ends_the_key() {
+fn a_new_score_keeps_the_payload_and_the_last_deletion_ends_the_key() {
     let database = &mut database(&[
         "one 1 PAYLOAD p",
         "one 1 INCR",
@@ -94,7 +94,7 @@ fn only_an_increment_keeps_the_payload_and_the_last_deletion_ends_the_key() {
     ]);
     assert_eq!(
         run(database, "GET s o WITHPAYLOADS"),
-        json!(["one", "p", "only", null])
+        json!(["one", "p", "only", "q"])
     );
     let deleted = ["ONE", "one", "one", "only"].map(|it| run(database, &format!("DEL s {it}")));
     assert_eq!(deleted, [0, 1, 0, 1]);
