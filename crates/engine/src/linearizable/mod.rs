@@ -38,7 +38,7 @@ use crate::records::payloads::{StartBody, encode_replica};
 use crate::records::{JOINED, REPLICA_STATE, START};
 
 /// Position, before the first term, of a replica whose data has all been eventually consistent so far.
-const MERGED: LogOffset = LogOffset::new(0, 1);
+const ONLY_EVENTUAL: LogOffset = LogOffset::new(0, 1);
 
 impl Engine {
     /// Makes every partition a linearizable replica, with the data that it has. If the node returns to its cluster (`is_back`),
@@ -73,7 +73,7 @@ impl Engine {
             let end = if guard.has_keys() {
                 self.log.appended()
             } else if !guard.eventual_databases().is_empty() {
-                MERGED
+                ONLY_EVENTUAL
             } else {
                 LogOffset::ZERO
             };

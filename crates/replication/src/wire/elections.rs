@@ -100,7 +100,7 @@ pub enum Ask {
 /// A replica's answer to a pre-vote or vote for one partition; `None` if it refuses.
 pub type VoteReply = Option<Claim>;
 
-/// What a voter reports of its replica: its previous vote, and its [`Standing`], by which the most up-to-date one is chosen.
+/// A voter's report on its replica: its previous vote, and its [`Standing`], by which the most up-to-date one is chosen.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Claim {
     voted_term: Term,
