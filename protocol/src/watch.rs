@@ -50,6 +50,7 @@ names!("The kind of change." EventType {
     HashExpired = "hexpired",
     SetAdd = "sadd",
     SetRemove = "srem",
+    SetExpired = "sexpired",
     SortedSetAdd = "zadd",
     SortedSetRemove = "zrem",
     SortedSetRemoveRange = "zremrange",

@@ -64,7 +64,7 @@ impl Cache {
             Expire | Persist => value.expires_at = event.number(Field::ExpiresAt),
             Delete | Expired => value.elements.clear(),
             HashSet | SetAdd | ListSet => drop(value.elements.insert(element, new)),
-            HashDelete | HashExpired | SetRemove | ListRemove => {
+            HashDelete | HashExpired | SetRemove | SetExpired | ListRemove => {
                 drop(value.elements.remove(&element))
             }
             ListRemoveRange => {

@@ -136,6 +136,15 @@ impl Mirror {
                         event.number(Field::ExpiresAt),
                     )
                 })),
+                EventType::SetAdd => {
+                    checks.extend(entry.elements.iter().filter_map(|(member, event)| {
+                        let at = event.number(Field::ExpiresAt)?;
+                        Some(Check::expiry(
+                            &[b"SPEXPIRETIME", key, b"MEMBERS", b"1", member],
+                            Some(at),
+                        ))
+                    }))
+                }
                 EventType::StreamAdd => entry.check_groups(key, &mut checks),
                 _ => {}
             }
@@ -156,7 +165,8 @@ impl Entry {
                     .resize(self.string.len().max(start + bytes.len()), 0);
                 self.string[start..][..bytes.len()].copy_from_slice(bytes);
             }
-            HashDelete | HashExpired | SetRemove | SortedSetRemove | ListRemove | StreamDelete => {
+            HashDelete | HashExpired | SetRemove | SetExpired | SortedSetRemove | ListRemove
+            | StreamDelete => {
                 self.elements.remove(event.bytes(Field::Element));
             }
             SortedSetRemoveRange | ListRemoveRange | StreamDeleteRange => {

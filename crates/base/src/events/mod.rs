@@ -68,7 +68,10 @@ impl EventClasses {
         .union(EventClasses::ARRAY);
     /// Both kinds of channels for whole keys.
     pub const WAYS: EventClasses = EventClasses::KEYSPACE.union(EventClasses::KEYEVENT);
-    /// The kinds of channels that name the fields of a hash.
+    /// The classes whose events can name fields or members.
+    #[doc(hidden)]
+    pub const WITH_SUBKEYS: EventClasses = EventClasses::HASH.union(EventClasses::SET);
+    /// The kinds of channels that name the fields of a hash, or the members of a set.
     pub const SUBKEY_WAYS: EventClasses = EventClasses::SUBKEYSPACE
         .union(EventClasses::SUBKEYEVENT)
         .union(EventClasses::SUBKEYSPACE_ITEM)
@@ -142,8 +145,9 @@ impl EventClasses {
         if self.intersects(EventClasses::WAYS) {
             noted |= self - EventClasses::WAYS - EventClasses::SUBKEY_WAYS;
         }
-        if self.contains(EventClasses::HASH) && self.intersects(EventClasses::SUBKEY_WAYS) {
-            noted |= EventClasses::HASH | EventClasses::SUBKEY_WAYS;
+        if self.intersects(EventClasses::WITH_SUBKEYS) && self.intersects(EventClasses::SUBKEY_WAYS)
+        {
+            noted |= (self & EventClasses::WITH_SUBKEYS) | EventClasses::SUBKEY_WAYS;
         }
         noted
     }
@@ -174,7 +178,7 @@ mod tests {
         for (set, noted, wire) in [
             ("Ehc", "hc", 0x8040),
             ("Ka", "a", 1),
-            ("AI", "hSTIV", 0x42),
+            ("AI", "shSTIV", 0x62),
             ("gS", "", 0),
         ] {
             assert_eq!(EventClasses::parse(set).unwrap().noted().to_wire(), wire);

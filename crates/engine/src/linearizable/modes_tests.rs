@@ -11,7 +11,7 @@ use coterie_consensus::Term;
 use coterie_disk::wal::{LogOffset, NoRoom};
 use coterie_protocol::{DatabaseId, Epoch, Incarnation, PartitionId};
 use coterie_store::contents::Contents;
-use coterie_store::effect::{Effect, OperationId, OperationKind};
+use coterie_store::effect::{Effect, Kind, OperationId, OperationKind};
 use coterie_store::{ConsistencyMode, Known};
 use proptest::prelude::*;
 
@@ -400,6 +400,7 @@ fn fields_change_over_as_they_were_at_the_time_of_the_switch() {
         world.apply(
             key,
             &Effect::FieldUntil {
+                kind: Kind::Hash,
                 key,
                 field,
                 value,

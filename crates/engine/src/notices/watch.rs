@@ -136,6 +136,7 @@ impl Engine {
         let events = [
             EventClasses::EXPIRED,
             EventClasses::HASH,
+            EventClasses::SET,
             EventClasses::GENERIC,
         ];
         let departed =

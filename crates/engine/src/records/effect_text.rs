@@ -90,13 +90,14 @@ fn print_effect(effect: &Effect<'_>, limit: usize, output: &mut dyn Write) -> st
             None => write!(output, " persist-field {} {}", text(key), text(field)),
         },
         Effect::FieldUntil {
+            kind,
             key,
             field,
             value,
             at,
         } => {
             let (key, field, value) = (text(key), text(field), text(value));
-            write!(output, " set Hash {key} {field} {value} expire-at={at}")
+            write!(output, " set {kind:?} {key} {field} {value} expire-at={at}")
         }
         Effect::ElementDelete { kind, key, element } => {
             let (key, element) = (text(key), text(element));

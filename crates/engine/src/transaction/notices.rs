@@ -40,17 +40,18 @@ impl Transaction<'_> {
         }
     }
 
-    /// Records an event of a hash. Its fields are only read if a subscriber gets them.
+    /// Records an event of some fields of a hash, or members of a set. They are only read if a subscriber gets them.
     #[inline]
-    pub fn notify_fields<'f>(
+    pub fn notify_subkeys<'f>(
         &mut self,
         database: DatabaseId,
+        class: EventClasses,
         name: &'static str,
         key: &[u8],
         fields: impl IntoIterator<Item = &'f [u8]>,
     ) {
-        if self.wanted.wants(EventClasses::HASH) {
-            self.notify(database, EventClasses::HASH, name, key);
+        if self.wanted.wants(class) {
+            self.notify(database, class, name, key);
             if self.wants_fields() {
                 self.notices.push(Notice::Fields(Subkeys::of(fields)));
             }

@@ -38,11 +38,11 @@ impl Transaction<'_> {
     }
 
     /// Undoes all changes, and stays usable. Returns the events of its own keys that a staged time has ended. They wait for the
-    /// commit, which deletes such keys. Fields of a remaining hash expire again after it.
+    /// commit, which deletes such keys. Elements of a remaining key expire again after it.
     pub fn end_tentatively(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         for (database, key, what, mut detail) in self.undo_all().into_iter().rev() {
-            if what != Departure::Fields && self.covers(&key) {
+            if !matches!(what, Departure::Fields(_)) && self.covers(&key) {
                 events.extend(what.events().iter().map(|&(class, name)| Event {
                     class,
                     name: name.to_owned(),
@@ -206,7 +206,8 @@ impl Transaction<'_> {
                     self.notify(event.database, event.class, name, &event.key)
                 }
                 Some(name) => {
-                    self.notify_fields(event.database, name, &event.key, event.fields.names())
+                    let fields = event.fields.names();
+                    self.notify_subkeys(event.database, event.class, name, &event.key, fields)
                 }
                 None => {}
             }

@@ -88,7 +88,7 @@ impl Call<'_, '_> {
         fields: impl IntoIterator<Item = &'f [u8]>,
     ) {
         self.transaction
-            .notify_fields(self.database, name, key, fields);
+            .notify_subkeys(self.database, EventClasses::HASH, name, key, fields);
     }
 
     /// Notifies that elements were removed from a collection, and also of the key's deletion if none is left.

@@ -103,7 +103,10 @@ impl Attempt {
         let copies = output.changes.values().filter_map(|it| it.get(&database));
         let effects = copies.flat_map(|it| Effects::new(database, &it.effects));
         let members = effects.filter_map(|effect| match effect {
-            Ok((_, Effect::ElementSet { element, .. })) => Some(element.to_vec()),
+            Ok((
+                _,
+                Effect::ElementSet { element, .. } | Effect::FieldUntil { field: element, .. },
+            )) => Some(element.to_vec()),
             _ => None,
         });
         Ok(members.collect())

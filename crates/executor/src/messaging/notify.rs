@@ -140,7 +140,9 @@ impl Node {
             };
             for &(class, name) in events {
                 self.publish_everywhere(classes, (class, name), (database, key), &limit);
-                if let Some(fields) = fields.filter(|_| class == EventClasses::HASH) {
+                if let Some(fields) =
+                    fields.filter(|_| class.intersects(EventClasses::WITH_SUBKEYS))
+                {
                     self.send_subkeys(name.as_bytes(), (database, key), fields);
                 }
             }

@@ -1,4 +1,4 @@
-//! Publishes the events of hashes on the channels that name their fields.
+//! Publishes the events of hashes and sets on the channels that name their fields or members.
 
 use coterie_base::events::{EventClasses, Subkeys};
 use coterie_protocol::DatabaseId;
@@ -45,7 +45,12 @@ impl Node {
             config.client_output_buffer_limit.pubsub,
         );
         drop(config);
-        if !ways.contains(EventClasses::HASH)
+        // Other nodes send no class. As with commands, the first letter tells the type.
+        let class = match name {
+            [b's', ..] => EventClasses::SET,
+            _ => EventClasses::HASH,
+        };
+        if !ways.contains(class)
             || !self.pubsub.is_listened_to()
             || !publishes_events(self, database, key)
         {

@@ -42,12 +42,11 @@ impl Effect<'_> {
             | Effect::Count { .. }
             | Effect::Sketch { .. } => Some(Kind::String),
             Effect::ElementSet { kind, .. }
+            | Effect::FieldUntil { kind, .. }
             | Effect::ElementDelete { kind, .. }
             | Effect::BlockSet { kind, .. }
             | Effect::RangeDelete { kind, .. } => Some(kind),
-            Effect::FieldUntil { .. } | Effect::FieldExpireAt { .. } | Effect::HashCount { .. } => {
-                Some(Kind::Hash)
-            }
+            Effect::FieldExpireAt { .. } | Effect::HashCount { .. } => Some(Kind::Hash),
             Effect::AttributeSet { .. }
             | Effect::AttributeDelete { .. }
             | Effect::StreamTrim { .. } => Some(Kind::Stream),

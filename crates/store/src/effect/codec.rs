@@ -28,7 +28,7 @@
 //! | 20 | `Assertion` | kind byte, key |
 //! | 21 | `Operation` | flags byte (1 executed again, 2 several keys), origin's incarnation, number, settled, key, reply |
 //! | 22 | `Sketch` | base, key, value |
-//! | 23 | `FieldUntil` | expiry, key, field, value |
+//! | 23 | `FieldUntil` in a hash | expiry, key, field, value |
 //! | 24 | `Anew` | version (8 bytes), key |
 //! | 25 | `BlockSet` | kind byte, key, block (`value/blocks/view.rs`, `element_block.rs`) |
 //! | 25 | `Copy` | 0, key, and as one string the other key's database (2 bytes) and the other key |
@@ -43,13 +43,14 @@
 //! | 36 | skips the versions of effects that were left out | their number |
 //! | 37 | `FieldExpireAt` | expiry, key, field |
 //! | 38 | `FieldExpireAt` never | key, field |
+//! | 39 | `FieldUntil` in a set | as 23 |
 //!
 //! A stamp is the version in 8 little-endian bytes and the incarnation as a varint.
 
 use coterie_protocol::{DatabaseId, Incarnation, Stamp, Version};
 use coterie_types::codec::Writer;
 
-use super::{Effect, MovedFrom};
+use super::{Effect, Kind, MovedFrom};
 
 impl Effect<'_> {
     /// Appends the encoded effect.
@@ -122,12 +123,13 @@ impl Effect<'_> {
                 put_bytes(out, value);
             }
             Effect::FieldUntil {
+                kind,
                 key,
                 field,
                 value,
                 at,
             } => {
-                out.push(23);
+                out.push(if kind == Kind::Set { 39 } else { 23 });
                 out.extend_from_slice(&at.to_le_bytes());
                 put_bytes(out, key);
                 put_bytes(out, field);
@@ -304,7 +306,7 @@ pub fn encode_stamp(stamp: Stamp, out: &mut Vec<u8>) {
 /// are lower, and the highest incarnations occur in the states of eventually consistent keys.
 pub const EXPIRY: Incarnation = Incarnation(coterie_protocol::internal::request_id::CLIENT_ORIGIN);
 
-/// Begins a payload whose effects delete keys and hash fields that had expired at a version.
+/// Begins a payload whose effects delete keys and elements that had expired at a version.
 pub fn encode_expiry(version: Version, out: &mut Vec<u8>) {
     encode_stamp(Stamp::new(version, EXPIRY), out);
 }

@@ -245,7 +245,8 @@ impl<'a> Effects<'a> {
                         reply: self.bytes()?,
                     }
                 }
-                23 => Effect::FieldUntil {
+                tag @ (23 | 39) => Effect::FieldUntil {
+                    kind: if tag == 39 { Kind::Set } else { Kind::Hash },
                     at: self.fixed()?,
                     key: self.bytes()?,
                     field: self.bytes()?,

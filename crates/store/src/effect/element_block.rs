@@ -2,10 +2,10 @@
 //!
 //! | field | |
 //! | --- | --- |
-//! | number of elements | 2 bytes, little-endian; at least 1 |
+//! | number of elements | 2 bytes, little-endian; at least 1. A set may add [`EXPIRES`] |
 //! | for each element: its name | front-coded |
 //! | its value, except in a set | front-coded; a score lacks its trailing zeros |
-//! | in a hash, its expiry | a byte 0; or a byte 1 and 8 little-endian bytes |
+//! | in a hash or with that flag, its expiry | a byte 0; or a byte 1 and 8 little-endian bytes |
 //!
 //! A front-coded text is a varint and a suffix. The varint's low four bits count the bytes that the text shares with the previous
 //! element's, and the others are the length of the suffix.
@@ -19,6 +19,8 @@ const SHARED_BITS: u32 = 4;
 const SHARED_MAX: usize = (1 << SHARED_BITS) - 1;
 const COUNT_BYTES: usize = 2;
 const SCORE_BYTES: usize = 8;
+/// The members of a set have an expiry, as the fields of a hash always do.
+const EXPIRES: u16 = 1 << 15;
 
 /// The length of a shared prefix, and the suffix.
 type Coded<'a> = (usize, &'a [u8]);
@@ -28,6 +30,7 @@ type Coded<'a> = (usize, &'a [u8]);
 pub struct ElementBlock<'a> {
     kind: Kind,
     count: u16,
+    has_expiry: bool,
     bytes: &'a [u8],
 }
 
@@ -50,8 +53,17 @@ impl<'a> Effect<'a> {
             return None;
         };
         let (count, bytes) = block.split_first_chunk()?;
-        let count = u16::from_le_bytes(*count);
-        (count > 0).then_some(ElementBlock { kind, count, bytes })
+        let head = u16::from_le_bytes(*count);
+        let (count, has_expiry) = match kind {
+            Kind::Set => (head & !EXPIRES, head & EXPIRES != 0),
+            _ => (head, kind == Kind::Hash),
+        };
+        (count > 0).then_some(ElementBlock {
+            kind,
+            count,
+            has_expiry,
+            bytes,
+        })
     }
 }
 
@@ -83,7 +95,7 @@ impl<'a> ElementBlock<'a> {
             _ => self.read_text()?,
         };
         let mut at = None;
-        if self.kind == Kind::Hash && *self.bytes.split_off_first()? != 0 {
+        if self.has_expiry && *self.bytes.split_off_first()? != 0 {
             at = Some(u64::from_le_bytes(
                 *self.bytes.split_off(..8)?.first_chunk()?,
             ));
@@ -107,6 +119,7 @@ impl<'a> ElementBlock<'a> {
 pub(crate) struct ElementBlockWriter {
     pub kind: Kind,
     count: u16,
+    has_expiry: bool,
     bytes: Vec<u8>,
     /// The beginnings of the previous name and value.
     previous: [Prefix; 2],
@@ -116,17 +129,22 @@ impl ElementBlockWriter {
     const COUNT_MAX: u16 = 1024;
     const FULL_BYTES: usize = 16 << 10;
 
-    pub fn new(kind: Kind) -> Self {
+    /// Begins a block for an element that expires `at` some time or never.
+    pub fn new(kind: Kind, at: Option<u64>) -> Self {
         ElementBlockWriter {
             kind,
             count: 0,
+            has_expiry: kind == Kind::Hash || at.is_some(),
             bytes: vec![0; COUNT_BYTES],
             previous: Default::default(),
         }
     }
 
-    pub fn is_full(&self) -> bool {
-        self.count == Self::COUNT_MAX || self.bytes.len() >= Self::FULL_BYTES
+    /// Returns whether it takes another element with this expiry.
+    pub fn takes(&self, at: Option<u64>) -> bool {
+        self.count < Self::COUNT_MAX
+            && self.bytes.len() < Self::FULL_BYTES
+            && (self.has_expiry || at.is_none())
     }
 
     pub fn push(&mut self, name: &[u8], mut value: &[u8], at: Option<u64>) {
@@ -138,14 +156,16 @@ impl ElementBlockWriter {
         if self.kind != Kind::Set {
             put_text(value, &mut self.previous[1], &mut self.bytes);
         }
-        if self.kind == Kind::Hash {
+        if self.has_expiry {
             self.bytes.push(at.is_some().into());
             self.bytes.extend(at.into_iter().flat_map(u64::to_le_bytes));
         }
     }
 
     pub fn finish(mut self) -> Vec<u8> {
-        self.bytes[..COUNT_BYTES].copy_from_slice(&self.count.to_le_bytes());
+        let is_flagged = self.kind == Kind::Set && self.has_expiry;
+        let head = self.count | if is_flagged { EXPIRES } else { 0 };
+        self.bytes[..COUNT_BYTES].copy_from_slice(&head.to_le_bytes());
         self.bytes
     }
 }
@@ -211,9 +231,10 @@ mod tests {
             kind in prop::sample::select(vec![Kind::Hash, Kind::Set, Kind::SortedSet]),
             texts in prop::collection::vec(("a{0,20}[b\0]{0,3}", "[a\0]{0,20}", any::<Option<u64>>()), 1..20),
         ) {
-            let (mut writer, mut written, mut read) = (ElementBlockWriter::new(kind), Vec::new(), Vec::new());
+            let first = texts[0].2.filter(|_| kind != Kind::SortedSet);
+            let (mut writer, mut written, mut read) = (ElementBlockWriter::new(kind, first), Vec::new(), Vec::new());
             for (name, value, at) in texts {
-                let (mut value, at) = (value.into_bytes(), at.filter(|_| kind == Kind::Hash));
+                let (mut value, at) = (value.into_bytes(), at.filter(|_| writer.takes(at)));
                 match kind {
                     Kind::Set => value.clear(),
                     Kind::SortedSet => value.resize(SCORE_BYTES, 0),

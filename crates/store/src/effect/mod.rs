@@ -204,13 +204,15 @@ pub enum Effect<'a> {
         /// encoded fields in a stream.
         value: &'a [u8],
     },
-    /// A field of a hash holds exactly this value until this time. A key of another type becomes a hash.
+    /// Like [`Effect::ElementSet`], but the element expires at this time.
     FieldUntil {
+        /// A hash or a set.
+        kind: Kind,
         /// The key.
         key: &'a [u8],
-        /// The field.
+        /// The field or member.
         field: &'a [u8],
-        /// Its whole value.
+        /// Its whole value; nothing in a set.
         value: &'a [u8],
         /// When the field expires.
         at: u64,

@@ -13,7 +13,7 @@ enum Owned {
     ExpireAt(Vec<u8>, Option<u64>),
     Delete(Vec<u8>),
     ElementSet(u8, Vec<u8>, Vec<u8>, Vec<u8>),
-    FieldUntil(Vec<u8>, Vec<u8>, Vec<u8>, u64),
+    FieldUntil(bool, Vec<u8>, Vec<u8>, Vec<u8>, u64),
     ElementDelete(u8, Vec<u8>, Vec<u8>),
     AttributeSet(Vec<u8>, Vec<u8>, Vec<u8>),
     AttributeDelete(Vec<u8>, Vec<u8>),
@@ -57,7 +57,8 @@ impl Owned {
                 element,
                 value,
             },
-            Owned::FieldUntil(key, field, value, at) => Effect::FieldUntil {
+            Owned::FieldUntil(is_set, key, field, value, at) => Effect::FieldUntil {
+                kind: if *is_set { Kind::Set } else { Kind::Hash },
                 key,
                 field,
                 value,
@@ -163,8 +164,13 @@ fn effect() -> impl Strategy<Value = Owned> {
         (bytes(), 0..6u8).prop_map(|(k, c)| Owned::Assertion(k, c)),
         (bytes(), any::<u64>()).prop_map(|(k, v)| Owned::Anew(k, v)),
         (bytes(), stamp(), any::<i64>()).prop_map(|(k, b, t)| Owned::Count(k, b, t)),
-        (bytes(), bytes(), bytes(), any::<u64>())
-            .prop_map(|(k, f, v, at)| Owned::FieldUntil(k, f, v, at)),
+        (bytes(), bytes(), bytes(), any::<u64>()).prop_map(|(k, f, v, at)| Owned::FieldUntil(
+            at % 2 == 0,
+            k,
+            f,
+            v,
+            at
+        )),
         (bytes(), bytes(), stamp(), any::<i64>())
             .prop_map(|(k, f, b, t)| Owned::HashCount(k, f, b, t)),
         (bytes(), any::<u64>()).prop_map(|(k, at)| Owned::Lapsed(k, at)),

@@ -313,12 +313,13 @@ impl Partition {
                 entry.set_element(element, value, seed);
             }),
             Effect::FieldUntil {
+                kind,
                 key,
                 field,
                 value,
                 at,
-            } => self.add_to(database, key, Kind::Hash, change, |entry| {
-                entry.set_field(field, value, at, seed);
+            } => self.add_to(database, key, kind, change, |entry| {
+                entry.set_until(field, value, Some(at), seed);
             }),
             Effect::BlockSet { kind, key, block } => {
                 if let Some(block) = effect.element_block() {

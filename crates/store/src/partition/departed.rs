@@ -6,7 +6,7 @@ use coterie_base::events::{EventClasses, Subkeys};
 use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 
-use crate::ConsistencyMode;
+use crate::{ConsistencyMode, Kind};
 
 /// A key that expired, or whose fields did, with the details.
 pub type Expiry = (DatabaseId, Box<[u8]>, Departure, ExpiryDetail);
@@ -48,22 +48,24 @@ pub struct Discards(u64);
 pub enum Departure {
     /// The whole key.
     Key,
-    /// Some fields of a hash.
-    Fields,
-    /// The last fields of a hash, which removes the key.
-    LastField,
+    /// Some fields of a hash, or members of a set.
+    Fields(Kind),
+    /// The last ones, which removes the key.
+    LastField(Kind),
 }
 
 impl Departure {
     /// Returns the classes and names of its keyspace events.
     pub fn events(self) -> &'static [(EventClasses, &'static str)] {
+        const FIELDS: (EventClasses, &str) = (EventClasses::HASH, "hexpired");
+        const MEMBERS: (EventClasses, &str) = (EventClasses::SET, "sexpired");
+        const DELETED: (EventClasses, &str) = (EventClasses::GENERIC, "del");
         match self {
             Departure::Key => &[(EventClasses::EXPIRED, "expired")],
-            Departure::Fields => &[(EventClasses::HASH, "hexpired")],
-            Departure::LastField => &[
-                (EventClasses::HASH, "hexpired"),
-                (EventClasses::GENERIC, "del"),
-            ],
+            Departure::Fields(Kind::Set) => &[MEMBERS],
+            Departure::Fields(_) => &[FIELDS],
+            Departure::LastField(Kind::Set) => &[MEMBERS, DELETED],
+            Departure::LastField(_) => &[FIELDS, DELETED],
         }
     }
 }

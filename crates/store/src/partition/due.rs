@@ -1,4 +1,4 @@
-//! Active expiry: removes expired keys and hash fields that no command has accessed.
+//! Active expiry: removes expired keys, hash fields and set members that no command has accessed.
 
 use coterie_protocol::DatabaseId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

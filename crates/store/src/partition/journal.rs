@@ -6,7 +6,7 @@ use coterie_protocol::{DatabaseId, Version};
 
 use super::Partition;
 use super::observers::Removal;
-use crate::Departure;
+use crate::{Departure, Kind};
 
 /// The expiries since a transaction's first change. Its Redis commands wait in the tap, and end with this too.
 pub(crate) struct Journal {
@@ -86,7 +86,7 @@ impl Partition {
     /// Tells the indexes, which a scratch partition lacks.
     fn mark_removed(&mut self, removal: &Removal) {
         let (database, key) = (removal.database, &removal.key[..]);
-        if removal.what == Departure::Fields && self.marks_items(database, key) {
+        if removal.what == Departure::Fields(Kind::Hash) && self.marks_items(database, key) {
             let fields = Vec::from_iter(removal.detail.fields.names());
             return self.changing_items((database, key), &fields, |it| it.mark_removed(removal));
         }

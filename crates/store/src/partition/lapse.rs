@@ -1,4 +1,4 @@
-//! Expiry of hash fields.
+//! Expiry of hash fields, and of set members, which count as fields here.
 //!
 //! As for keys, this needs no log record: the time is stored in the field, so that every replica and every
 //! recovery comes to the same result. Expired fields are removed before a lookup of the hash.
@@ -7,6 +7,7 @@ use coterie_base::events::Subkeys;
 use coterie_protocol::DatabaseId;
 
 use super::{Cause, Partition, Removal};
+use crate::effect::Kind;
 use crate::partition::departed::Departure;
 use crate::value::state::KeyState;
 
@@ -40,7 +41,8 @@ impl Partition {
         let Some(entry) = found.filter(|it| it.has_lapsed(now_ms) && !it.is_expired(now_ms)) else {
             return 0;
         };
-        if self.marks_items(database, key) {
+        let kind = entry.kind();
+        if kind == Kind::Hash && self.marks_items(database, key) {
             let due = entry.lapsed_fields(now_ms, max);
             let fields = Vec::from_iter(due.iter().map(Vec::as_slice));
             let lapse = |it: &mut Self| it.lapse(database, key, hash, now_ms, max);
@@ -65,11 +67,11 @@ impl Partition {
             change.unwrap_or(0)
         };
         // Some of those that are due may be left for a later step.
-        let is_gone = |field: &Vec<u8>| self.is_absent(database, key, Some(field));
+        let is_gone = |field: &Vec<u8>| self.is_absent(database, key, Some((kind, field)));
         let fields = Subkeys::of(due.into_iter().flatten().filter(is_gone));
         (removal.detail.deadline, removal.detail.fields) = (0, fields);
-        removal.what =
-            (self.entry(database, key)).map_or(Departure::LastField, |_| Departure::Fields);
+        removal.what = (self.entry(database, key))
+            .map_or(Departure::LastField(kind), |_| Departure::Fields(kind));
         removal.count = count as u64;
         if count > 0 {
             self.observers.note(removal, !self.follows);

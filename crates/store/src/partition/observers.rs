@@ -22,7 +22,7 @@ pub(crate) struct Observers {
     pub departed: Vec<Expiry>,
     pub unlogged: Unlogged,
     pub(crate) walks: Walks,
-    /// Numbers of keys and of hash fields that have expired since the start.
+    /// Numbers of keys and of elements that have expired since the start.
     pub(crate) counts: (u64, u64),
     pub(crate) journal: Option<Journal>,
     /// In a scratch partition: the real observers and indexes.
@@ -70,10 +70,11 @@ impl Removal {
         }
     }
 
-    /// Returns each field, or else `None` for the whole key.
-    pub fn parts(&self) -> impl Iterator<Item = Option<&[u8]>> {
+    /// Returns each field with the type of its key, or else `None` for the whole key.
+    pub fn parts(&self) -> impl Iterator<Item = Option<(Kind, &[u8])>> {
         let whole = (self.what == Departure::Key).then_some(None);
-        self.detail.fields.names().map(Some).chain(whole)
+        let fields = self.detail.fields.names();
+        fields.map(|it| Some((self.kind, it))).chain(whole)
     }
 }
 

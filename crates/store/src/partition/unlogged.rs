@@ -1,4 +1,4 @@
-//! Expired keys and hash fields that a leader has removed, until it logs them for the change feed (C9).
+//! Expired keys and elements that a leader has removed, until it logs them for the change feed (C9).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,22 +9,26 @@ use super::Partition;
 use super::observers::Removal;
 use crate::effect::{Effect, Effects, Kind};
 
-/// A key or hash field that has expired.
+/// A key, hash field or set member that has expired.
 pub struct Expired {
     pub database: DatabaseId,
     key: Box<[u8]>,
-    field: Option<Vec<u8>>,
+    field: Option<(Kind, Vec<u8>)>,
     /// Version of the key's last change before.
     pub(crate) version: Version,
 }
 
 impl Expired {
     pub fn effect(&self) -> Effect<'_> {
-        let (kind, key) = (Kind::Hash, &self.key[..]);
-        match &self.field {
-            Some(element) => Effect::ElementDelete { kind, key, element },
+        let key = &self.key[..];
+        match self.field() {
+            Some((kind, element)) => Effect::ElementDelete { kind, key, element },
             None => Effect::Delete { key },
         }
+    }
+
+    fn field(&self) -> Option<(Kind, &[u8])> {
+        self.field.as_ref().map(|(kind, name)| (*kind, &name[..]))
     }
 
     /// Follows its database through a swap.
@@ -60,7 +64,7 @@ impl Unlogged {
             self.all.extend(removal.parts().map(|field| Expired {
                 database: removal.database,
                 key: removal.key[..].into(),
-                field: field.map(<[u8]>::to_vec),
+                field: field.map(|(kind, name)| (kind, name.to_vec())),
                 version: removal.version,
             }));
         }
@@ -122,9 +126,7 @@ impl Partition {
     #[cold]
     pub(crate) fn recheck_unlogged(&mut self, is_own: &dyn Fn(&[u8]) -> bool) {
         let mut all = std::mem::take(&mut self.observers.unlogged.all);
-        all.retain(|it| {
-            is_own(&it.key) && self.is_absent(it.database, &it.key, it.field.as_deref())
-        });
+        all.retain(|it| is_own(&it.key) && self.is_absent(it.database, &it.key, it.field()));
         self.observers.unlogged.all = all;
     }
 }

@@ -84,8 +84,12 @@ impl<'k> ValueEncoder<'k> {
                 ..
             } => self.push_element(kind, (element, value, None)),
             Effect::FieldUntil {
-                field, value, at, ..
-            } => self.push_element(Kind::Hash, (field, value, Some(at))),
+                kind,
+                field,
+                value,
+                at,
+                ..
+            } => self.push_element(kind, (field, value, Some(at))),
             _ => {
                 self.close_block()?;
                 self.append(|out| effect.encode(out))
@@ -145,13 +149,13 @@ impl<'k> ValueEncoder<'k> {
         }
         if self.block.as_ref().is_some_and(|it| match it {
             OpenBlock::Sequence(block) => !block.has_room(value.len()),
-            OpenBlock::Elements(block) => block.is_full(),
+            OpenBlock::Elements(block) => !block.takes(at),
         }) {
             self.close_block()?;
         }
         match self.block.get_or_insert_with(|| match is_sequence {
             true => OpenBlock::Sequence(Block::new(kind)),
-            false => OpenBlock::Elements(ElementBlockWriter::new(kind)),
+            false => OpenBlock::Elements(ElementBlockWriter::new(kind, at)),
         }) {
             OpenBlock::Sequence(block) => {
                 block.set(name_of(kind, name).expect("a position or ID"), value);

@@ -258,6 +258,7 @@ fn an_expiry_is_logged_once_and_before_the_next_change_of_its_key() {
         NOW_MS,
         &[
             Effect::FieldUntil {
+                kind: Kind::Hash,
                 key,
                 field: b"f",
                 value,

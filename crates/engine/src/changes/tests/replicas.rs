@@ -426,6 +426,7 @@ fn logged_expiries_leave_followers_with_the_versions_of_their_leader() {
         until: None,
     };
     let field = |field, at| Effect::FieldUntil {
+        kind: Kind::Hash,
         key: b"c",
         field,
         value: b"",
@@ -469,6 +470,7 @@ fn logged_expiries_leave_followers_with_the_versions_of_their_leader() {
 /// Returns a leader's changes with their times. The hash `c` outlives its deadline, and one of its three fields expires.
 fn changes_around_deadlines() -> [(u64, Vec<u8>); 2] {
     let field = |field, life| Effect::FieldUntil {
+        kind: Kind::Hash,
         key: b"c",
         field,
         value: b"",

@@ -57,9 +57,13 @@ pub(super) fn translate(effect: &Effect<'_>, is_expiry: bool, emit: &mut dyn FnM
             ..
         } => emit(element_set(kind, element, value)),
         Effect::FieldUntil {
-            field, value, at, ..
+            kind,
+            field,
+            value,
+            at,
+            ..
         } => {
-            emit(element_set(Kind::Hash, field, value).with_number(Field::ExpiresAt, Some(at)));
+            emit(element_set(kind, field, value).with_number(Field::ExpiresAt, Some(at)));
         }
         Effect::BlockSet { kind, block, .. } => {
             if let Some(block) = effect.element_block() {
@@ -152,6 +156,7 @@ fn element_delete(kind: Kind, element: &[u8], is_expiry: bool) -> Event {
     let event = Event::new(match kind {
         Kind::Hash if is_expiry => EventType::HashExpired,
         Kind::Hash | Kind::String => EventType::HashDelete,
+        Kind::Set if is_expiry => EventType::SetExpired,
         Kind::Set => EventType::SetRemove,
         Kind::SortedSet => EventType::SortedSetRemove,
         Kind::List => EventType::ListRemove,

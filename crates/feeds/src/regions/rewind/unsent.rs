@@ -129,7 +129,7 @@ impl Unsent {
     fn write(&mut self, event: &Event) -> io::Result<()> {
         match event.kind() {
             // No client wrote these, and a long outage causes many.
-            EventType::Expired | EventType::HashExpired => return Ok(()),
+            EventType::Expired | EventType::HashExpired | EventType::SetExpired => return Ok(()),
             EventType::Reset => self.has_snapshots = true,
             _ => self.changes += 1,
         }

@@ -265,6 +265,7 @@ fn run(steps: &[Step]) -> (Vec<Partition>, Vec<Delta>) {
                 value,
             },
             Change::SetUntil(_, _, at) => Effect::FieldUntil {
+                kind,
                 key,
                 field: element,
                 value,
@@ -470,7 +471,7 @@ proptest! {
             Change::Delete | Change::Clear | Change::Look(_) => Effect::Delete { key },
             Change::Expire(at) => Effect::ExpireAt { key, at },
             Change::Set(..) => Effect::ElementSet { kind, key, element, value },
-            Change::SetUntil(_, _, at) => Effect::FieldUntil { key, field: element, value: b"u", at },
+            Change::SetUntil(_, _, at) => Effect::FieldUntil { kind, key, field: element, value: b"u", at },
             Change::Remove(..) => Effect::ElementDelete { kind, key, element },
             Change::HashCount(_, delta) => partition.next_field_count(database, key, &[0], Incarnation(1), delta.into()),
             Change::SetAttribute(..) => Effect::AttributeSet { key, name, value },

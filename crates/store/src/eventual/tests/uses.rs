@@ -40,6 +40,7 @@ fn creations() -> Vec<Effect<'static>> {
             value: b"",
         },
         Effect::FieldUntil {
+            kind,
             key,
             field: b"f",
             value: b"1",

@@ -57,7 +57,11 @@ impl<'a> Selection<'a> {
                 element,
                 ..
             }
-            | Effect::FieldUntil { field: element, .. } => Some(Selection::Field(element)),
+            | Effect::FieldUntil {
+                kind: Kind::Hash,
+                field: element,
+                ..
+            } => Some(Selection::Field(element)),
             Effect::ElementDelete { kind, element, .. } => {
                 name_of(kind, element).map(|name| Selection::Range(name, name))
             }

@@ -24,12 +24,16 @@ impl<'e> Effect<'e> {
             Effect::ElementSet {
                 kind, key, element, ..
             }
+            | Effect::FieldUntil {
+                kind,
+                key,
+                field: element,
+                ..
+            }
             | Effect::ElementDelete { kind, key, element } => {
                 (kind == Kind::Hash).then_some((key, Some(element)))
             }
-            Effect::FieldUntil { key, field, .. } | Effect::HashCount { key, field, .. } => {
-                Some((key, Some(field)))
-            }
+            Effect::HashCount { key, field, .. } => Some((key, Some(field))),
             Effect::ExpireAt { key, .. } => Some((key, None)),
             _ => None,
         }

@@ -11,7 +11,7 @@ use super::lists::Gaps;
 use super::outlet::Transaction;
 use super::{digits, streams};
 use crate::partition::pinned::Pinned;
-use crate::{Entry, Partition, StreamId};
+use crate::{Entry, Kind, Partition, StreamId};
 
 /// Largest number of arguments to which a command grows by absorbing the next ones.
 const JOINED_MAX: u32 = 1024;
@@ -106,12 +106,18 @@ impl Commands {
         !self.restated.is_empty() && self.restated.contains(&(database, key.to_vec()))
     }
 
-    /// Adds the removal of a key, or of one of its fields, that has expired.
-    pub fn expired(&mut self, name: (DatabaseId, &[u8]), field: Option<&[u8]>, is_final: bool) {
+    /// Adds the removal of a key, or of one of its elements, that has expired.
+    pub fn expired(
+        &mut self,
+        name: (DatabaseId, &[u8]),
+        field: Option<(Kind, &[u8])>,
+        is_final: bool,
+    ) {
         let (database, key) = name;
         let mut command = match field {
             _ if self.is_restated(database, key) => return,
-            Some(field) => Command::new(database, &[b"HDEL", key, field]),
+            Some((Kind::Set, member)) => Command::new(database, &[b"SREM", key, member]),
+            Some((_, field)) => Command::new(database, &[b"HDEL", key, field]),
             None => Command::new(database, &[b"DEL", key]),
         };
         command.is_final = is_final;
@@ -237,6 +243,15 @@ impl About<'_> {
         self.commands.list.push(command);
     }
 
+    /// Sets or removes the expiry of a member that replicas have.
+    pub fn member_expiry(&mut self, member: &[u8], at: Option<u64>) {
+        let name = Propagated::MEMBER_EXPIRY;
+        match at {
+            Some(at) => self.say(name, &[b"PXAT", &digits(at), b"MEMBERS", b"1", member]),
+            None => self.say(name, &[b"MEMBERS", b"1", member]),
+        }
+    }
+
     /// Has the key sent whole at the end of the transaction.
     pub(crate) fn restate(&mut self) {
         let name = (self.database, self.key.to_vec());
@@ -266,7 +281,7 @@ impl About<'_> {
         let Some(entry) = entry else {
             return self.say("DEL", &[]);
         };
-        if entry.value_type() == crate::Kind::String {
+        if entry.value_type() == Kind::String {
             return self.string(entry.value(), entry.expire_at());
         }
         let at = digits(entry.expire_at().map_or(0, |at| at.max(1)));
@@ -276,10 +291,10 @@ impl About<'_> {
             return streams::propagate_entries(self, stream);
         }
         if entry.next_lapse().is_some() {
-            entry.for_each_element(|field, _, until| {
-                until
-                    .into_iter()
-                    .for_each(|at| self.field_expiry(field, at));
+            entry.for_each_element(|name, _, until| match (until, entry.kind()) {
+                (None, _) => {}
+                (_, Kind::Set) => self.member_expiry(name, until),
+                (Some(at), _) => self.field_expiry(name, at),
             });
         }
     }
@@ -299,8 +314,9 @@ pub struct Propagated<'a> {
 }
 
 impl<'a> Propagated<'a> {
-    /// The one command that Redis 7.0 lacks.
+    /// The two commands that Redis 7.0 lacks.
     pub const FIELD_EXPIRY: &'static str = "HPEXPIREAT";
+    pub const MEMBER_EXPIRY: &'static str = "SADDEX";
 
     /// Reads the commands of the first transaction into `commands`. Returns the bytes after it; `None` if it is malformed.
     pub fn split(mut bytes: &'a [u8], commands: &mut Vec<Propagated<'a>>) -> Option<&'a [u8]> {

@@ -76,9 +76,9 @@ fn propagate_edit(out: &mut About<'_>, old: Option<&Entry>, edit: &[u8]) {
 fn kind_of(effect: &Effect<'_>) -> Option<Kind> {
     match *effect {
         Effect::ElementSet { kind, .. }
+        | Effect::FieldUntil { kind, .. }
         | Effect::ElementDelete { kind, .. }
         | Effect::RangeDelete { kind, .. } => Some(kind),
-        Effect::FieldUntil { .. } => Some(Kind::Hash),
         Effect::AttributeSet { .. }
         | Effect::AttributeDelete { .. }
         | Effect::StreamTrim { .. } => Some(Kind::Stream),
@@ -96,13 +96,29 @@ fn propagate_element_change(out: &mut About<'_>, old: Option<&Entry>, effect: &E
             ..
         } => match kind {
             Kind::Hash => out.join("HSET", &[element, value]),
-            Kind::Set => out.join("SADD", &[element]),
+            Kind::Set => {
+                out.join("SADD", &[element]);
+                // Unlike `HSET`, that keeps an expiry.
+                let set = old.and_then(Entry::set);
+                if set.is_some_and(|it| it.expire_at(element).is_some()) {
+                    out.member_expiry(element, None);
+                }
+            }
             _ => {
                 let mut score = Vec::new();
                 format_double(Score::decode(value), &mut score);
                 out.join("ZADD", &[&score, element]);
             }
         },
+        Effect::FieldUntil {
+            kind: Kind::Set,
+            field,
+            at,
+            ..
+        } => {
+            out.join("SADD", &[field]);
+            out.member_expiry(field, Some(at));
+        }
         Effect::FieldUntil {
             field, value, at, ..
         } => {

@@ -189,10 +189,18 @@ impl Partition {
     }
 
     /// Returns whether a key, or else a field of it, is not even there as an expired one.
-    pub fn is_absent(&self, database: DatabaseId, key: &[u8], field: Option<&[u8]>) -> bool {
+    pub fn is_absent(
+        &self,
+        database: DatabaseId,
+        key: &[u8],
+        field: Option<(Kind, &[u8])>,
+    ) -> bool {
         self.entry(database, key).is_none_or(|entry| {
-            field.is_some_and(|field| {
-                !entry.is_stub() && entry.hash().is_some_and(|it| it.value(field).is_none())
+            field.is_some_and(|(kind, field)| {
+                !entry.is_stub()
+                    && entry
+                        .fields(kind)
+                        .is_some_and(|it| it.value(field).is_none())
             })
         })
     }
@@ -215,9 +223,10 @@ fn is_dispensable(entry: &Entry, effect: &Effect<'_>) -> bool {
             entry.is_costly_to_free() || entry.kind() != Kind::String
         }
         // The key is of another type, which the change replaces.
-        Effect::ElementSet { kind, .. } | Effect::BlockSet { kind, .. } => entry.kind() != *kind,
+        Effect::ElementSet { kind, .. }
+        | Effect::FieldUntil { kind, .. }
+        | Effect::BlockSet { kind, .. } => entry.kind() != *kind,
         Effect::Copy { .. } => entry.kind() != Kind::String,
-        Effect::FieldUntil { .. } => entry.kind() != Kind::Hash,
         Effect::AttributeSet { .. } => entry.kind() != Kind::Stream,
         _ => false,
     }

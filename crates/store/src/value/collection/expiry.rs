@@ -1,4 +1,4 @@
-//! Expiry of hash fields.
+//! Expiry of hash fields, and of set members, which are fields without values here.
 //!
 //! The time of expiry is in the field's entry. A hash with such fields also has an index of them, earliest
 //! first; other hashes pay nothing. Every lookup of a hash removes its expired fields before anything else.
@@ -92,7 +92,7 @@ impl Collection {
                 .and_then(|expiries| expiries.pop_first());
             self.expiries.take_if(|expiries| expiries.is_empty());
             let (Some((at, hash)), Elements::Table(table)) = (first, &self.elements) else {
-                debug_assert!(false, "fields of hashes");
+                debug_assert!(false, "only hashes and sets");
                 break;
             };
             let seed = table.seed();

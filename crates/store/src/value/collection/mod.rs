@@ -67,7 +67,7 @@ pub(crate) struct Collection {
     element_bytes: usize,
     extent: Extent,
     seed: u64,
-    /// Index of the fields that expire; `None` unless a hash has any.
+    /// Index of the elements that expire; `None` unless a hash or set has any.
     expiries: Option<Box<Expiries>>,
     /// Index of the fields by name; `None` until a range of a large hash is read.
     order: Option<Box<OrderIndex>>,

@@ -50,6 +50,7 @@ fn encode_element(
 ) {
     let effect = match (value, at) {
         (Some(value), Some(at)) => Effect::FieldUntil {
+            kind,
             key,
             field: element,
             value,

@@ -43,12 +43,13 @@ impl ElementsBefore {
             Effect::ElementSet {
                 kind, element: e, ..
             }
+            | Effect::FieldUntil { kind, field: e, .. }
             | Effect::ElementDelete {
                 kind, element: e, ..
             } => (kind, vec![element(e)]),
-            Effect::HashCount { field, .. }
-            | Effect::FieldUntil { field, .. }
-            | Effect::FieldExpireAt { field, .. } => (Kind::Hash, vec![element(field)]),
+            Effect::HashCount { field, .. } | Effect::FieldExpireAt { field, .. } => {
+                (Kind::Hash, vec![element(field)])
+            }
             Effect::AttributeSet { name, .. } | Effect::AttributeDelete { name, .. } => {
                 (Kind::Stream, vec![attribute(name)])
             }

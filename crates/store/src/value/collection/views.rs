@@ -118,6 +118,16 @@ impl<'a> SetView<'a> {
         self.0.get(member).is_some()
     }
 
+    /// See [`HashView::expire_at`].
+    pub fn expire_at(self, member: &[u8]) -> Option<u64> {
+        self.0.object()?.expire_at(member)
+    }
+
+    /// Whether any member has an expiry. Such a set is never packed.
+    pub fn has_expiring_members(self) -> bool {
+        self.0.object().is_some_and(|it| it.next_lapse().is_some())
+    }
+
     /// Whether all members that the set has had since it was created or loaded are integers.
     pub fn is_of_integers(self) -> bool {
         !self.0.extent().has_text

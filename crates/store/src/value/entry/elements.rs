@@ -8,7 +8,7 @@ use crate::value::collection::{
     StreamView, can_be_small, packed,
 };
 
-/// Returns the effect that sets an element, or a hash field with an expiry in Unix milliseconds.
+/// Returns the effect that sets an element. In a hash or set, that may have an expiry in Unix milliseconds.
 pub fn element_effect<'a>(
     kind: Kind,
     key: &'a [u8],
@@ -16,6 +16,7 @@ pub fn element_effect<'a>(
 ) -> Effect<'a> {
     match at {
         Some(at) => Effect::FieldUntil {
+            kind,
             key,
             field: element,
             value,
@@ -82,12 +83,7 @@ impl Entry {
         }
     }
 
-    /// Sets a hash field that expires at `at`. Only for linearizable databases.
-    pub(crate) fn set_field(&mut self, field: &[u8], value: &[u8], at: u64, seed: u64) {
-        self.set_until(field, value, Some(at), seed);
-    }
-
-    /// Sets an element, which may expire if it is a hash field.
+    /// Sets an element, which may expire in a hash or set.
     pub(crate) fn set_until(&mut self, element: &[u8], value: &[u8], at: Option<u64>, seed: u64) {
         if self.is_packed() && !SmallMut(self).set(element, value, at) {
             self.unpack(seed);
@@ -118,7 +114,7 @@ impl Entry {
         fields
     }
 
-    /// Time at which the first field of a hash expires, Unix milliseconds; `None` if none does.
+    /// Time at which the first element of a hash or set expires, Unix milliseconds; `None` if none does.
     #[inline]
     pub fn next_lapse(&self) -> Option<u64> {
         match self.own_form()? {
@@ -127,12 +123,12 @@ impl Entry {
         }
     }
 
-    /// Whether the value is a hash with at least one expired field.
+    /// Whether the value has at least one expired element.
     pub(crate) fn has_lapsed(&self, now_ms: u64) -> bool {
         self.next_lapse().is_some_and(|at| at < now_ms)
     }
 
-    /// Whether the value is a hash of which all fields have expired.
+    /// Whether the value is a hash or set of which all elements have expired.
     pub fn is_lapsed(&self, now_ms: u64) -> bool {
         if let Some(small) = self.own_small() {
             return self.has_lapsed(now_ms)
@@ -273,6 +269,12 @@ impl Entry {
         self.form_of(Kind::Set).map(SetView)
     }
 
+    /// The value if it is a hash or set of this kind, with the members of a set as fields without values.
+    pub fn fields(&self, kind: Kind) -> Option<HashView<'_>> {
+        debug_assert!(matches!(kind, Kind::Hash | Kind::Set));
+        self.form_of(kind).map(HashView)
+    }
+
     /// The sorted set, if it is one.
     #[inline]
     pub fn sorted_set(&self) -> Option<SortedSetView<'_>> {
@@ -311,7 +313,7 @@ impl Entry {
         (one.is_some() || many.is_some()).then_some(all)
     }
 
-    /// Visits the elements of a collection with their values, named as in effects, and for hash fields the time of
+    /// Visits the elements of a collection with their values, named as in effects, and any time of
     /// expiry in Unix milliseconds.
     pub fn for_each_element(&self, mut visit: impl FnMut(&[u8], &[u8], Option<u64>)) {
         match self.blocks() {

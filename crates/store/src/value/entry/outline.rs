@@ -37,7 +37,8 @@ impl Entry {
             let is_member = score.is_some() || self.set().is_some_and(|it| it.contains(member));
             if is_member {
                 let value = score.as_ref().map_or(&[][..], |it| &it[..]);
-                element_effect(self.kind(), self.key(), (member, value, None)).encode(out);
+                let at = self.set().and_then(|it| it.expire_at(member));
+                element_effect(self.kind(), self.key(), (member, value, at)).encode(out);
             }
             is_member
         };
@@ -53,7 +54,7 @@ impl Entry {
     }
 
     /// Appends the effects that create a key with the same type and expiry. A list has the same positions at its ends, and
-    /// a set has `member` only if this one does. A module value has only its head.
+    /// a set has `member` only if this one does, and with its expiry. A module value has only its head.
     pub fn encode_outline(&self, member: &[u8], out: &mut Vec<u8>) {
         if let Some(value) = self.module() {
             let (tag, value) = (value.data_type().tag(), &value.encoded_head());
@@ -66,6 +67,11 @@ impl Entry {
             .encode(out);
         }
         let (key, kind) = (self.key(), self.kind());
+        // Another member has to join one that expires, or the key would go with it.
+        let until = self.set().and_then(|set| set.expire_at(member));
+        if until.is_some() {
+            element_effect(kind, key, (member, &[], until)).encode(out);
+        }
         let mut add = |element: &[u8], value: &[u8]| {
             element_effect(kind, key, (element, value, None)).encode(out)
         };
@@ -83,7 +89,9 @@ impl Entry {
                 expire_at: None,
             }
             .encode(out),
-            (Kind::Set, ..) if self.set().is_some_and(|set| set.contains(member)) => {
+            (Kind::Set, ..)
+                if until.is_none() && self.set().is_some_and(|set| set.contains(member)) =>
+            {
                 add(member, &[])
             }
             (Kind::Set | Kind::Hash, ..) => add(if member.is_empty() { b"-" } else { b"" }, &[]),

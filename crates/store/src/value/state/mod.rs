@@ -197,9 +197,13 @@ impl KeyState {
                 )
             }
             Effect::FieldUntil {
-                field, value, at, ..
+                kind,
+                field,
+                value,
+                at,
+                ..
             } => {
-                let (kind, name) = (Some(Kind::Hash), Name::Element(field));
+                let (kind, name) = (Some(kind), Name::Element(field));
                 let content = Content::Text(value.to_vec(), StringEncoding::Raw);
                 self.change(stamp, kind, name, context, |register, mark| {
                     register.write_until(stamp, content, Some(at), mark)

@@ -58,7 +58,7 @@ impl SmallMut<'_> {
         let (kind, mut extent) = (small.kind(), small.extent());
         let is_valid = match kind {
             Kind::List => return self.set_in_list(name, value),
-            Kind::Set => value.is_empty(),
+            Kind::Set => value.is_empty() && at.is_none(),
             Kind::SortedSet => Score::encode(Score::decode(value)) == value,
             _ => name.len() <= ELEMENT_BYTES_MAX,
         };

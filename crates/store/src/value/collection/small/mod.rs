@@ -2,6 +2,7 @@
 //!
 //! The limits are about those of Redis' listpacks and intsets, but a few long values or members stay packed, too: a table
 //! would double their memory. A collection that exceeds the limits is unpacked, and stays unpacked until it is loaded again.
+//! So is a set with a member that expires, since its records have no room for a time.
 //!
 //! | bytes | field |
 //! | --- | --- |

@@ -40,7 +40,12 @@ impl SavedElements {
                 SmallVec::inline([saved(small, element)?])
             }
             (
-                Effect::FieldUntil { field, .. } | Effect::FieldExpireAt { field, .. },
+                Effect::FieldUntil {
+                    kind: Kind::Hash,
+                    field,
+                    ..
+                }
+                | Effect::FieldExpireAt { field, .. },
                 Kind::Hash,
             ) if small.len() > 1 => SmallVec::inline([saved(small, field)?]),
             (
