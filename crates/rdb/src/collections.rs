@@ -32,7 +32,8 @@ pub fn decode(bytes: &[u8], dialect: Dialect, budget: usize) -> Read<Value> {
 
 /// Decodes a value whose type has been read.
 pub fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<Value> {
-    if dialect == Dialect::Valkey && kind >= FIRST_OWN {
+    // A Coterie replica gets its sets in that dialect too.
+    if dialect == Dialect::Valkey && kind >= FIRST_OWN && kind != kinds::SET_UNTIL {
         return valkey(reader, kind);
     }
     match kind {
@@ -52,10 +53,10 @@ pub fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<Va
         kinds::HASH | kinds::HASH_ZIPMAP | kinds::HASH_ZIPLIST | kinds::HASH_LISTPACK => {
             hash(reader, kind)
         }
-        kinds::HASH_UNTIL_EARLY | kinds::HASH_UNTIL => hash_until(reader, kind),
-        kinds::HASH_LISTPACK_UNTIL_EARLY | kinds::HASH_LISTPACK_UNTIL => {
-            packed_hash_until(reader, kind)
-        }
+        kinds::HASH_UNTIL_EARLY | kinds::HASH_UNTIL | kinds::SET_UNTIL => expiring(reader, kind),
+        kinds::HASH_LISTPACK_UNTIL_EARLY
+        | kinds::HASH_LISTPACK_UNTIL
+        | kinds::SET_LISTPACK_UNTIL => packed_expiring(reader, kind),
         kinds::HASH_TEMPLATE | kinds::HASH_TEMPLATE_LISTPACK => template_hash(reader, kind),
         kinds::STREAM_LISTPACKS => stream::decode(reader, 1),
         kinds::STREAM_LISTPACKS_2 => stream::decode(reader, 2),
@@ -278,11 +279,12 @@ fn template_hash(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
     elements.finish(Kind::Hash)
 }
 
-/// Decodes a hash with expiring fields. Each field is preceded by its expiry minus the earliest one, plus one; 0 if it
+/// Decodes a hash or set with expiring elements. Each is preceded by its expiry minus the earliest one, plus one; 0 if it
 /// does not expire.
-fn hash_until(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
+fn expiring(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
+    let is_set = kind == kinds::SET_UNTIL;
     let earliest = match kind {
-        kinds::HASH_UNTIL => u64::from_le_bytes(reader.array()?),
+        kinds::HASH_UNTIL | kinds::SET_UNTIL => u64::from_le_bytes(reader.array()?),
         // Earlier versions write the expiry itself.
         _ => 1,
     };
@@ -292,29 +294,40 @@ fn hash_until(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
             0 => None,
             distance => Some(time(earliest.checked_add(distance - 1))?),
         };
-        let (field, value) = (reader.string()?, reader.string()?);
-        elements.add_until(reader, &field, &value, until)?;
+        let name = reader.string()?;
+        let value = if is_set {
+            Cow::default()
+        } else {
+            reader.string()?
+        };
+        elements.add_until(reader, &name, &value, until)?;
     }
-    elements.finish(Kind::Hash)
+    elements.finish(if is_set { Kind::Set } else { Kind::Hash })
 }
 
-/// Decodes a listpack of fields with their values and expiry; 0 for fields that do not expire.
-fn packed_hash_until(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
-    if kind == kinds::HASH_LISTPACK_UNTIL {
+/// Decodes a listpack of members, or of fields with their values. Each is followed by its expiry; 0 if it does not expire.
+fn packed_expiring(reader: &mut Reader<'_>, kind: u8) -> Read<Value> {
+    let is_set = kind == kinds::SET_LISTPACK_UNTIL;
+    if kind != kinds::HASH_LISTPACK_UNTIL_EARLY {
         reader.array::<8>()?; // The earliest time.
     }
     let bytes = reader.string()?;
     let mut pack = Listpack::new(&bytes)?;
     let mut elements = Elements::default();
-    while let Some(field) = pack.next()? {
-        let (field, value) = (field.text(), pack.item()?.text());
+    while let Some(name) = pack.next()? {
+        let name = name.text();
+        let value = if is_set {
+            Cow::default()
+        } else {
+            pack.item()?.text()
+        };
         let until = match pack.number()? {
             0 => None,
             at => Some(time(u64::try_from(at).ok())?),
         };
-        elements.add_until(reader, &field, &value, until)?;
+        elements.add_until(reader, &name, &value, until)?;
     }
-    elements.finish(Kind::Hash)
+    elements.finish(if is_set { Kind::Set } else { Kind::Hash })
 }
 
 /// Checks that a time fits a signed integer, so that commands can calculate with it.

@@ -12,6 +12,8 @@ use crate::{
 
 /// RDB version of Redis 7.4, the first with expiry of fields.
 const FIELD_EXPIRY_VERSION: u16 = 12;
+/// RDB version of Redis 8.12, the first with expiry of members.
+const MEMBER_EXPIRY_VERSION: u16 = 17;
 /// RDB version of Redis 8.8. Servers that would abort on [`Backlen::Minimal`] refuse it.
 const MINIMAL_BACKLEN_VERSION: u16 = 14;
 
@@ -31,6 +33,7 @@ pub fn encode(entry: &Entry, is_compact: bool, is_redis_7: bool, now_ms: u64) ->
     }
     match out.first() {
         Some(&kinds::HASH_UNTIL) => sign_as(out, FIELD_EXPIRY_VERSION),
+        Some(&kinds::SET_UNTIL) => sign_as(out, MEMBER_EXPIRY_VERSION),
         _ => sign_as(out, version),
     }
 }

@@ -8,7 +8,7 @@ use crate::requirement::Requirement;
 use crate::write::{put_number, put_string, put_value};
 use crate::{Backlen, CHECKSUM, FIELD_EXPIRY_MAX, Reader, StreamFormat, kinds};
 pub use coterie_store::partition::tap::Tally;
-use coterie_store::{AccessClock, Entry};
+use coterie_store::{AccessClock, Entry, Kind};
 
 const LIBRARY: u8 = 245;
 const IDLE: u8 = 248;
@@ -93,6 +93,8 @@ pub struct Style {
     pub stream_format: StreamFormat,
     /// See `StreamFormat::needed_by`.
     pub keeps_active_times: bool,
+    /// Whether those read the expiry of set members.
+    pub keeps_member_expiry: bool,
     /// Reads the hints for eviction.
     pub access: AccessClock,
     /// Keys and fields that have expired at this time are left out, Unix milliseconds.
@@ -100,6 +102,15 @@ pub struct Style {
 }
 
 impl Style {
+    /// Returns the format of a hash or set with elements that expire. Only Redis has one for such sets.
+    pub(crate) fn format_of(&self, kind: Kind) -> Format {
+        match kind {
+            Kind::Set if self.keeps_member_expiry => Format::Redis8,
+            Kind::Set => Format::Redis7,
+            _ => self.format,
+        }
+    }
+
     /// Appends a key's expiry and its hint for eviction. Returns `false` if the key is left out.
     pub(crate) fn put_head(&self, entry: &Entry, tally: &mut Tally, out: &mut Vec<u8>) -> bool {
         if entry.is_expired(self.now_ms) || entry.is_lapsed(self.now_ms) {
@@ -132,7 +143,10 @@ impl Style {
         }
         let start = out.len();
         match entry.next_lapse() {
-            Some(_) => tally.dropped_expiries += put_expiring(entry, self.format, self.now_ms, out),
+            Some(_) => {
+                let format = self.format_of(entry.kind());
+                tally.dropped_expiries += put_expiring(entry, format, self.now_ms, out);
+            }
             None => put_value(entry, false, of_stream, out),
         }
         // The name goes between the type and the value.
@@ -143,29 +157,31 @@ impl Style {
     }
 }
 
-/// Appends the type and the value of a hash with fields that expire. Returns how many expiries the format has no room for.
+/// Appends the type and the value of a hash or set with elements that expire. Returns how many expiries the format has no room for.
 pub(crate) fn put_expiring(entry: &Entry, format: Format, now_ms: u64, out: &mut Vec<u8>) -> u64 {
-    let (mut hash, mut dropped) = (ExpiringHash::new(format, now_ms), 0);
-    entry.for_each_element(|_, _, until| hash.count(until));
-    out.push(hash.kind());
-    hash.put_head(out);
+    let (mut all, mut dropped) = (Expiring::new(entry.kind(), format, now_ms), 0);
+    entry.for_each_element(|_, _, until| all.count(until));
+    out.push(all.kind());
+    all.put_head(out);
     entry.for_each_element(|field, value, until| {
-        dropped += hash.put_field((field, value, until), out)
+        dropped += all.put_field((field, value, until), out)
     });
     dropped
 }
 
-/// Encodes such a hash in two passes, of which the first counts its fields.
-pub(crate) struct ExpiringHash {
+/// Encodes such a value in two passes, of which the first counts its fields. Members are fields without values.
+pub(crate) struct Expiring {
+    is_set: bool,
     format: Format,
     now_ms: u64,
     fields: u64,
     earliest: Option<u64>,
 }
 
-impl ExpiringHash {
-    pub fn new(format: Format, now_ms: u64) -> Self {
-        ExpiringHash {
+impl Expiring {
+    pub fn new(kind: Kind, format: Format, now_ms: u64) -> Self {
+        Expiring {
+            is_set: kind == Kind::Set,
             format,
             now_ms,
             fields: 0,
@@ -188,6 +204,8 @@ impl ExpiringHash {
     /// Returns the RDB type.
     pub fn kind(&self) -> u8 {
         match (self.format, self.earliest) {
+            (Format::Redis8, Some(_)) if self.is_set => kinds::SET_UNTIL,
+            _ if self.is_set => kinds::SET,
             (Format::Redis7, _) | (_, None) => kinds::HASH,
             (Format::Redis8, _) => kinds::HASH_UNTIL,
             (Format::Valkey9, _) => kinds::VALKEY_HASH_UNTIL,
@@ -216,7 +234,9 @@ impl ExpiringHash {
             put_number(until.map_or(0, |at| at - earliest + 1), out);
         }
         put_string(field, out);
-        put_string(value, out);
+        if !self.is_set {
+            put_string(value, out);
+        }
         if self.kind() == kinds::VALKEY_HASH_UNTIL {
             out.extend_from_slice(&until.unwrap_or(u64::MAX).to_le_bytes());
         }

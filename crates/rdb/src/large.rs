@@ -6,7 +6,7 @@ use coterie_store::value::snapshot::ReadError;
 use coterie_store::{Entry, Kind, Score, Store};
 
 use crate::cold::Output;
-use crate::export::{ExpiringHash, put_database};
+use crate::export::{Expiring, put_database};
 use crate::long::{Encoded, Pass};
 use crate::tap::FileEncoder;
 use crate::write::put_string;
@@ -23,7 +23,7 @@ pub(crate) struct Writing {
 enum Form {
     /// The bytes or elements follow each other, behind this RDB type and their number.
     Plain(u8),
-    Expiring(ExpiringHash),
+    Expiring(Expiring),
     Stream(Box<Pass>, StreamFormat),
 }
 
@@ -32,11 +32,12 @@ impl Writing {
         let form = match key.kind {
             Kind::String => Form::Plain(kinds::STRING),
             Kind::List => Form::Plain(kinds::LIST),
-            Kind::Set => Form::Plain(kinds::SET),
+            Kind::Set if key.counter.is_none() => Form::Plain(kinds::SET),
             Kind::SortedSet => Form::Plain(kinds::SORTED_SET_2),
             Kind::Hash if key.counter.is_none() => Form::Plain(kinds::HASH),
-            Kind::Hash => Form::Expiring(ExpiringHash::new(
-                encoder.style.format,
+            Kind::Hash | Kind::Set => Form::Expiring(Expiring::new(
+                key.kind,
+                encoder.style.format_of(key.kind),
                 encoder.style.now_ms,
             )),
             Kind::Stream => Form::Stream(
@@ -90,7 +91,7 @@ impl Writing {
                 put_number(len as u64, out)
             }),
             Form::Expiring(hash) => {
-                encoder.require_field_expiry(entry);
+                encoder.require_expiry(entry, self.key.kind);
                 !hash.is_empty()
                     && begin_key(encoder, (entry, hash.kind()), out, |out| hash.put_head(out))
             }

@@ -53,7 +53,7 @@ pub use write::{encode, encode_exact, put_number};
 const VERSION: u16 = 10;
 /// First RDB version of Valkey's own. Both servers write versions up to 11; those between are only Redis'.
 const VALKEY_VERSION: u16 = 80;
-/// Latest expiry of a hash field in Unix milliseconds, in the year 4199: Redis stores it in 46 bits. Valkey has no limit.
+/// Latest expiry of a field or member in Unix milliseconds, in the year 4199: Redis stores it in 46 bits. Valkey has no limit.
 pub const FIELD_EXPIRY_MAX: u64 = (1 << 46) - 1;
 /// Length of the version and checksum after the value.
 const FOOTER_BYTES: usize = 10;
@@ -96,10 +96,11 @@ mod kinds {
     pub(crate) const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;
     pub(crate) const HASH_TEMPLATE: u8 = 31;
     pub(crate) const HASH_TEMPLATE_ID: u8 = 32;
-    /// Types of Redis 8.12, which are only passed over.
-    pub const BITMAP: u8 = 33;
+    /// Sets with expiring members in Redis 8.12. They are like such hashes, without the values.
     pub(crate) const SET_LISTPACK_UNTIL: u8 = 34;
     pub(crate) const SET_UNTIL: u8 = 35;
+    /// Types of Redis 8.12, which are only passed over.
+    pub const BITMAP: u8 = 33;
     pub(crate) const GCRA: u8 = 36;
     /// Hashes with expiring fields in Valkey.
     pub(crate) const VALKEY_HASH_UNTIL: u8 = 22;

@@ -2,6 +2,7 @@
 
 use coterie_store::{Entry, Kind};
 
+use crate::write::exact_head;
 use crate::{kinds, put_number, sign};
 
 /// Returns payloads of about this size, each with the number of elements before it. `None` for a value that is small, or that
@@ -18,19 +19,17 @@ pub fn split_collection(entry: &Entry, part_bytes: usize) -> Option<Vec<(usize, 
         ..Parts::default()
     };
     match entry.kind() {
-        Kind::Hash => {
-            parts.kind = kinds::HASH_UNTIL_EARLY;
-            add_fields(entry, &mut parts);
-        }
+        Kind::Hash => add_fields(entry, &mut parts),
+        Kind::Set if entry.next_lapse().is_some() => add_fields(entry, &mut parts),
         Kind::Set => {
-            parts.kind = kinds::SET;
+            parts.head = &[kinds::SET];
             entry
                 .set()?
                 .members()
                 .for_each(|it| put_plain(&it, parts.next_element()));
         }
         Kind::SortedSet => {
-            parts.kind = kinds::SORTED_SET_2;
+            parts.head = &[kinds::SORTED_SET_2];
             for (member, score) in entry.sorted_set()?.members() {
                 let out = parts.next_element();
                 put_plain(&member, out);
@@ -38,7 +37,7 @@ pub fn split_collection(entry: &Entry, part_bytes: usize) -> Option<Vec<(usize, 
             }
         }
         Kind::List if entry.pages().is_none() => {
-            parts.kind = kinds::LIST;
+            parts.head = &[kinds::LIST];
             entry
                 .list()?
                 .values()
@@ -50,8 +49,9 @@ pub fn split_collection(entry: &Entry, part_bytes: usize) -> Option<Vec<(usize, 
     Some(parts.payloads)
 }
 
-/// The fields that expire last come first. If those of the first part were gone, so would be the key that the others continue.
+/// The elements that expire last come first. If those of the first part were gone, so would be the key that the others continue.
 fn add_fields(entry: &Entry, parts: &mut Parts) {
+    parts.head = exact_head(entry.kind());
     let mut last_ms = 0;
     entry.for_each_element(|_, _, until| last_ms = until.unwrap_or(u64::MAX).max(last_ms));
     for expires_last in [true, false] {
@@ -60,7 +60,9 @@ fn add_fields(entry: &Entry, parts: &mut Parts) {
                 let out = parts.next_element();
                 put_number(until.map_or(0, |at| at.max(1)), out);
                 put_plain(field, out);
-                put_plain(value, out);
+                if entry.kind() == Kind::Hash {
+                    put_plain(value, out);
+                }
             }
         });
     }
@@ -74,7 +76,8 @@ fn put_plain(text: &[u8], out: &mut Vec<u8>) {
 
 #[derive(Default)]
 struct Parts {
-    kind: u8,
+    /// The RDB type, and anything else before the number of elements.
+    head: &'static [u8],
     part_bytes: usize,
     payloads: Vec<(usize, Vec<u8>)>,
     /// Number of elements in those.
@@ -95,7 +98,7 @@ impl Parts {
     }
 
     fn end_part(&mut self) {
-        let mut payload = vec![self.kind];
+        let mut payload = self.head.to_vec();
         put_number(self.count as u64, &mut payload);
         payload.append(&mut self.elements);
         self.payloads.push((self.before, sign(payload)));

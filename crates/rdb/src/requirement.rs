@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 const SHOWN_BYTES: usize = 80;
 
 pub(crate) const HASH: &str = "hash";
+pub const SET: &str = "set";
 pub const STREAM: &str = "stream";
 
 /// Nodes and `coterie-ctl` exchange this.
@@ -40,9 +41,9 @@ impl Requirement {
         }
     }
 
-    /// Returns whether it concerns only some state of a hash or stream, which a file for an older server leaves out.
+    /// Returns whether it concerns only some state of a hash, set or stream, which a file for an older server leaves out.
     pub fn is_of_state(&self) -> bool {
-        [HASH, STREAM].contains(&self.type_name.as_str())
+        [HASH, SET, STREAM].contains(&self.type_name.as_str())
     }
 
     /// Returns whether they differ only in their keys.

@@ -10,7 +10,7 @@ use coterie_store::{Entry, Kind};
 use serde::{Deserialize, Serialize};
 
 use crate::export::{Style, Tally, put_database};
-use crate::requirement::{HASH, Requirement, STREAM};
+use crate::requirement::{HASH, Requirement, SET, STREAM};
 use crate::{Backlen, StreamFormat, encode, encode_groups, is_ambiguous};
 
 /// How a snapshot passes on the streams that have no encoding for all servers, see `Backlen`.
@@ -67,9 +67,12 @@ impl FileEncoder {
         }
     }
 
-    /// Notes a hash with fields that expire.
-    pub(crate) fn require_field_expiry(&self, entry: &Entry) {
-        self.require(Requirement::new(entry, HASH, Some((7, 4))));
+    /// Notes a hash or set with elements that expire.
+    pub(crate) fn require_expiry(&self, entry: &Entry, kind: Kind) {
+        self.require(match kind {
+            Kind::Set => Requirement::new(entry, SET, Some((8, 12))),
+            _ => Requirement::new(entry, HASH, Some((7, 4))),
+        });
     }
 
     /// Returns the format of a stream, and notes the one that it needs.
@@ -128,8 +131,8 @@ impl KeyEncoder for FileEncoder {
         {
             self.require(requirement);
         }
-        if entry.kind() == Kind::Hash && entry.next_lapse().is_some() {
-            self.require_field_expiry(entry);
+        if entry.next_lapse().is_some() {
+            self.require_expiry(entry, entry.kind());
         }
         self.style.put_key(entry, of_stream, tally, out);
         true

@@ -72,7 +72,7 @@ pub(crate) fn put_value(
 }
 
 /// Encodes a key's value for `RESTORE` on a Coterie node, with what Redis 7.0 has no room for: siblings, the expiry of
-/// fields, when consumers were last active, and the receipts of idempotent adds.
+/// fields and members, when consumers were last active, and the receipts of idempotent adds.
 pub fn encode_exact(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(value) = entry.module() {
@@ -85,15 +85,17 @@ pub fn encode_exact(entry: &Entry) -> Vec<u8> {
             Backlen::Padded,
             &mut out,
         );
-    } else if entry.kind() == Kind::Hash {
+    } else if entry.kind() == Kind::Hash || entry.next_lapse().is_some() {
         let (mut count, mut fields) = (0, Vec::new());
         entry.for_each_element(|field, value, until| {
             count += 1;
             put_number(until.map_or(0, |at| at.max(1)), &mut fields);
             put_string(field, &mut fields);
-            put_string(value, &mut fields);
+            if entry.kind() == Kind::Hash {
+                put_string(value, &mut fields);
+            }
         });
-        out.push(kinds::HASH_UNTIL_EARLY);
+        out.extend_from_slice(exact_head(entry.kind()));
         put_number(count, &mut out);
         out.append(&mut fields);
     } else if entry.stored_type() == Kind::String {
@@ -105,6 +107,15 @@ pub fn encode_exact(entry: &Entry) -> Vec<u8> {
         return encode(entry, false);
     }
     sign(out)
+}
+
+/// Returns the bytes before the number of elements, for a hash or set in which each follows its expiry itself.
+pub(crate) fn exact_head(kind: Kind) -> &'static [u8] {
+    match kind {
+        // The earliest expiry is 1.
+        Kind::Set => &[kinds::SET_UNTIL, 1, 0, 0, 0, 0, 0, 0, 0],
+        _ => &[kinds::HASH_UNTIL_EARLY],
+    }
 }
 
 /// Appends a number in its shortest encoding.

@@ -51,10 +51,8 @@ fn later_versions_and_the_hints_of_redis_enterprise_are_read() {
 
 #[test]
 fn the_types_of_a_later_redis_are_named_and_can_be_skipped() {
-    let records: [&[u8]; 7] = [
+    let records: [&[u8]; 5] = [
         b"\x21\x01b\x08\x03xyz",
-        b"\x22\x01s\0\0\0\0\0\0\0\0\x03xyz",
-        b"\x23\x01t\0\0\0\0\0\0\0\0\x02\x00\x01a\x05\x01b",
         // A set whose listpack has an encoding that does not exist yet.
         b"\x14\x01u\x09\x09\0\0\0\x01\0\xf7\x01\xff",
         EXPIRED,
@@ -69,7 +67,6 @@ fn the_types_of_a_later_redis_are_named_and_can_be_skipped() {
     let output = import(&server, &bytes, " --skip").unwrap();
     for text in errors.iter().chain([&output]) {
         has(text, "keys of type bitmap: 1, such as \"b\"");
-        has(text, "keys of type set with expiring members: 2");
         has(text, "keys of type gcra: 1");
         has(text, "keys of type 20 (unknown variant, RDB version 17): 1");
     }

@@ -39,7 +39,7 @@ pub struct Arguments {
     /// The server version that will load the file; by default the oldest Redis that has room for all data
     #[arg(long = "for", value_name = "SERVER")]
     reader: Option<Reader>,
-    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file; also arrays, except with --for 8 or 8.8
+    /// Skip the keys of module types, such as JSON, so that a server without the modules can load the file; also arrays, except with --for 8, 8.8 or 8.12
     #[arg(long)]
     skip: bool,
     #[command(flatten)]
@@ -60,9 +60,12 @@ enum Reader {
     /// Redis 8.6; also allows time series with NaN, and keeps the idempotency records of streams
     #[value(name = "8.6")]
     Redis86,
-    /// Redis 8.8 and later; also allows arrays, and keeps all state of streams
+    /// Redis 8.8 and 8.10; also allows arrays, and keeps all state of streams
     #[value(name = "8.8", alias = "8.10")]
     Redis88,
+    /// Redis 8.12 and later; also keeps the expiry of set members
+    #[value(name = "8.12")]
+    Redis812,
     /// Redis 8.8, and from 7.4 on unless the export warns of a stream or a key
     #[value(name = "8")]
     Redis8,
@@ -83,6 +86,7 @@ impl Reader {
             Reader::Redis80 => (8, 0),
             Reader::Redis86 => (8, 6),
             Reader::Redis8 | Reader::Redis88 => (8, 8),
+            Reader::Redis812 => (8, 12),
         }
     }
 
@@ -91,7 +95,7 @@ impl Reader {
         let (others, option) = match self {
             Reader::Redis7 => ("Redis 8.8 and Valkey 9.1", "8 or --for valkey9"),
             Reader::Redis74 | Reader::Redis80 | Reader::Redis86 => ("Redis 8.8", "8"),
-            Reader::Redis8 | Reader::Redis88 => ("Redis before 8.8", "7.4"),
+            Reader::Redis8 | Reader::Redis88 | Reader::Redis812 => ("Redis before 8.8", "7.4"),
             Reader::Valkey90 => ("Valkey 9.1", "valkey9"),
             Reader::Valkey9 => ("Valkey 9.0", "valkey9.0"),
         };
@@ -165,7 +169,7 @@ pub fn run(arguments: &Arguments, output: &mut impl Write) -> Result<ExitCode, c
     if tally.dropped_expiries > 0 {
         writeln!(
             output,
-            "{} hash fields were written without their expiry, which Redis 7.0 lacks. --for 8 and --for valkey9 keep it.",
+            "{} set members or hash fields were written without their expiry. --for 8.12 keeps both, and --for 8 and --for valkey9 that of fields.",
             tally.dropped_expiries
         )?;
     }
@@ -214,7 +218,7 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
     };
     let mut file = File::create(partial).map_err(failed)?;
     let (mut stream, mark) = ask_until_led(arguments)?;
-    let takes_arrays = matches!(arguments.reader, Some(Reader::Redis8 | Reader::Redis88));
+    let takes_arrays = arguments.reader.is_some_and(|it| it.version() >= (8, 8));
     let mut filter = arguments.skip.then(|| ModuleFilter::new(takes_arrays));
     let (mut length, mut end, mut shown) = (0, Vec::new(), Instant::now());
     while !end.ends_with(&mark) {
@@ -265,7 +269,7 @@ fn write(arguments: &Arguments, partial: &Path) -> Result<(u64, ExportTally, u64
 /// Refuses a file that the named server can't load, and warns of one that earlier servers can't.
 fn check_values(arguments: &Arguments, end: &[u8]) -> Result<(), ExportError> {
     match arguments.reader {
-        Some(Reader::Redis8 | Reader::Redis88) => {}
+        Some(reader) if reader.version() >= (8, 8) => {}
         _ if arguments.skip || !has_arrays(end) => {}
         Some(_) => return Err(ExportError::Arrays),
         None => eprintln!(
@@ -345,16 +349,23 @@ fn ask(arguments: &Arguments) -> Result<(impl BufRead + use<>, Vec<u8>), ClientE
     match reader {
         Reader::Redis86 => options.extend(["capa", "stream-receipts"]),
         Reader::Redis8 | Reader::Redis88 => options.extend(["capa", "stream-releases"]),
+        Reader::Redis812 => options.extend(["capa", "stream-releases", "capa", "member-expiry"]),
         _ => {}
     }
     match reader {
         Reader::Redis7 => {}
-        Reader::Redis74 | Reader::Redis80 | Reader::Redis86 | Reader::Redis8 | Reader::Redis88 => {
-            options.extend(["capa", "field-expiry"])
-        }
+        Reader::Redis74
+        | Reader::Redis80
+        | Reader::Redis86
+        | Reader::Redis8
+        | Reader::Redis88
+        | Reader::Redis812 => options.extend(["capa", "field-expiry"]),
         Reader::Valkey90 | Reader::Valkey9 => options.extend(["version", "9.0.0"]),
     }
-    if matches!(reader, Reader::Redis8 | Reader::Redis88 | Reader::Valkey9) {
+    if matches!(
+        reader,
+        Reader::Redis8 | Reader::Redis88 | Reader::Redis812 | Reader::Valkey9
+    ) {
         options.extend(["capa", "minimal-backlen"]);
     } else {
         options.extend(["capa", "padded-backlen"]);

@@ -94,6 +94,7 @@ fn set_option(handshake: &mut Handshake, name: &[u8], value: &[u8]) -> CommandRe
             (handshake.format, handshake.wanted.server) = (Format::Redis8, Server::Redis8)
         }
         b"capa" if is(b"field-expiry") => handshake.format = Format::Redis8,
+        b"capa" if is(b"member-expiry") => handshake.wanted.takes_member_expiry = true,
         b"capa" if is(b"coterie") => handshake.wanted.server = Server::Coterie,
         b"capa" => {}
         // Only Valkey tells its version.
@@ -172,10 +173,13 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     let peer = client.address.rsplit_once(':').map_or("", |(host, _)| host);
     let host = (handshake.host.take()).unwrap_or_else(|| peer.trim_matches(['[', ']']).to_owned());
     client.details.lock().is_replica = true;
-    // The handshake of Redis 7.4, which has the expiry of fields, is that of 7.0.
-    let has_field_expiry = wanted.server != Server::Valkey
-        && call.node.config.load().replica_version.is_at_least(7, 4);
-    if has_field_expiry && history.is_some() && handshake.format == Format::Redis7 {
+    // The handshake of Redis 7.4, which has the expiry of fields, is that of 7.0. Nor does 8.12 tell that it has that of members.
+    let (is_redis, config) = (
+        wanted.server != Server::Valkey && history.is_some(),
+        call.node.config.load(),
+    );
+    let is_at_least = |major, minor| is_redis && config.replica_version.is_at_least(major, minor);
+    if is_at_least(7, 4) && handshake.format == Format::Redis7 {
         handshake.format = Format::Redis8;
     }
     // Such a client may keep the file as a backup.
@@ -188,6 +192,11 @@ fn begin(call: &mut Control<'_, '_>, history: Option<(Vec<u8>, i64)>) -> Command
     let mut replica = Replica::new(client, address, handshake.format, !wanted.is_copy_only);
     replica.acknowledges = replica.follows && history.is_some();
     replica.is_coterie = wanted.server == Server::Coterie;
+    replica.has_member_expiry = wanted.takes_member_expiry
+        || wanted.is_lossless
+        || replica.is_coterie
+        || is_at_least(8, 12);
+    drop(config);
     let replica = Arc::new(replica);
     handshake.stream = Some(link::begin(call.node, replica.clone(), wanted, history));
     handshake.replica = Some(replica);

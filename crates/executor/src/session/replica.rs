@@ -52,6 +52,8 @@ pub struct Wanted {
     pub streams: Option<AmbiguousStreams>,
     /// The newest format of streams that this reader takes.
     pub stream_format: StreamFormat,
+    /// Whether it takes the expiry of set members.
+    pub takes_member_expiry: bool,
     /// Whether a file keeps all state, whichever Redis it then needs. That is for readers of which nothing is known.
     pub is_lossless: bool,
     pub server: Server,

@@ -106,8 +106,8 @@ pub fn of_record(first: u8, dialect: Dialect, version: u16) -> Option<&'static [
         (opcodes::END, _) => &[],
         (kinds::VALKEY_HASH_UNTIL, Dialect::Valkey) => &[Text, Many(&[Text, Text, Bytes(8)])],
         (PATH_HASH, Dialect::Valkey) => &[Text, Many(&[Text, Many(&[Text, Text])])],
-        // Only Coterie writes an array in Valkey's dialect, which it also uses for a Coterie replica.
-        (kinds::ARRAY, _) => return of_key(first),
+        // Coterie writes these under any version, and in Valkey's dialect, which it also uses for a Coterie replica.
+        (kinds::ARRAY | kinds::SET_UNTIL, _) => return of_key(first),
         (kinds::HASH_UNTIL.., Dialect::Valkey) => return None,
         (kinds::BITMAP..=kinds::GCRA, _) if version < BITMAP_VERSION => return None,
         _ => return of_key(first),
@@ -155,7 +155,6 @@ pub fn foreign_name(kind: u8, dialect: Dialect) -> Option<&'static str> {
     match (kind, dialect) {
         (PATH_HASH, Dialect::Valkey) => Some("pathhash"),
         (kinds::BITMAP, _) => Some("bitmap"),
-        (kinds::SET_LISTPACK_UNTIL | kinds::SET_UNTIL, _) => Some("set with expiring members"),
         (kinds::GCRA, _) => Some("gcra"),
         _ => None,
     }

@@ -331,11 +331,11 @@ fn refuse_mark(database: DatabaseId, key: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// Returns when the last field of a hash expires.
+/// Returns when the last element of a hash or set expires.
 fn end_of_value(value: &AnyValue) -> u64 {
     match value {
         AnyValue::Core(Value::Elements {
-            kind: Kind::Hash,
+            kind: Kind::Hash | Kind::Set,
             elements,
             ..
         }) => {
@@ -348,7 +348,7 @@ fn end_of_value(value: &AnyValue) -> u64 {
 
 /// As [`end_of_value`], for a replayed key.
 fn end_of_entry(entry: &Entry) -> u64 {
-    if entry.kind() != Kind::Hash {
+    if entry.next_lapse().is_none() {
         return NEVER;
     }
     let mut end = 0;

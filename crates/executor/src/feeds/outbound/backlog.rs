@@ -14,7 +14,9 @@ use super::{Module, Replica};
 #[derive(Default)]
 pub struct Chunk {
     bytes: Bytes,
-    /// The same for servers without expiry of fields, if that differs. It is as long, so all replicas count the same offsets.
+    /// The same for servers without expiry of members, if that differs. It is as long, so all replicas count the same offsets.
+    without_member_expiry: Option<Bytes>,
+    /// Likewise for those that lack the expiry of fields too, if that differs from both.
     plain: Option<Bytes>,
     /// The replicas that get it, if not all. The others get as many bytes that change nothing.
     audience: Option<Box<Audience>>,
@@ -50,8 +52,8 @@ impl Chunk {
         Chunk { is_coterie, ..self }
     }
 
-    /// Returns the bytes for a replica, and whether they leave out the expiry of a field.
-    fn bytes_for(&self, replica: &Replica) -> (Bytes, bool) {
+    /// Returns the bytes for a replica, and which expiry they leave out.
+    fn bytes_for(&self, replica: &Replica) -> (Bytes, Option<Module>) {
         let excludes = |it: &Audience| {
             (it.address.as_ref()).is_some_and(|it| *it != replica.address())
                 || it.format.is_some_and(|it| it != replica.format)
@@ -60,10 +62,17 @@ impl Chunk {
             || self.excepted == Some(replica.client.id)
             || self.is_coterie.is_some_and(|it| it != replica.is_coterie)
         {
-            return (padding(self.bytes.len()), false);
+            return (padding(self.bytes.len()), None);
         }
-        let plain = (self.plain.as_ref()).filter(|_| replica.format == Format::Redis7);
-        (plain.unwrap_or(&self.bytes).clone(), plain.is_some())
+        match (&self.plain, &self.without_member_expiry) {
+            (Some(bytes), _) if replica.format == Format::Redis7 => {
+                (bytes.clone(), Some(Module::FIELD_EXPIRY))
+            }
+            (_, Some(bytes)) if !replica.has_member_expiry => {
+                (bytes.clone(), Some(Module::MEMBER_EXPIRY))
+            }
+            _ => (self.bytes.clone(), None),
+        }
     }
 }
 
@@ -86,6 +95,8 @@ pub struct Writer {
     bytes: Vec<u8>,
     /// Offsets in `bytes` of the commands that set the expiry of a field.
     field_expiries: Vec<usize>,
+    /// Those of the names of the commands that set or remove the expiry of a member.
+    member_expiries: Vec<usize>,
     /// The database that all replicas have selected.
     selected: Option<DatabaseId>,
     /// The modules whose values `bytes` create.
@@ -150,6 +161,10 @@ impl Writer {
             (self.field_expiries).extend(command.is_field_expiry.then_some(self.bytes.len()));
             self.note(command.arguments);
             self.begin_command(command.count as usize);
+            let name = take_argument(&mut { command.arguments });
+            if name == Some(Propagated::MEMBER_EXPIRY.as_bytes()) {
+                self.member_expiries.push(self.bytes.len());
+            }
             self.bytes.extend_from_slice(command.arguments);
         }
         if commands.len() > 1 {
@@ -184,22 +199,28 @@ impl Writer {
         self.has_flush = false;
         let mut bytes = std::mem::take(&mut self.bytes);
         bytes.shrink_to_fit();
-        let plain = (!self.field_expiries.is_empty()).then(|| {
-            let mut plain = bytes.clone();
-            for start in self.field_expiries.drain(..) {
-                let head = plain.get_mut(start..start + HARMLESS.len());
-                head.into_iter().for_each(|it| it.copy_from_slice(HARMLESS));
-            }
-            plain.into()
-        });
+        let without_member_expiry = overwrite(&bytes, &mut self.member_expiries, HARMLESS_NAME);
+        let rest = without_member_expiry.as_deref().unwrap_or(&bytes[..]);
+        let plain = overwrite(rest, &mut self.field_expiries, HARMLESS);
         Chunk {
             bytes: bytes.into(),
+            without_member_expiry,
             plain,
             audience: None,
             excepted: None,
             is_coterie: None,
         }
     }
+}
+
+/// Returns a copy that has a text at some offsets, which it takes; `None` if there are none.
+fn overwrite(bytes: &[u8], offsets: &mut Vec<usize>, text: &[u8]) -> Option<Bytes> {
+    let mut copy = (!offsets.is_empty()).then(|| bytes.to_vec())?;
+    for start in offsets.drain(..) {
+        let head = copy.get_mut(start..start + text.len());
+        head.into_iter().for_each(|it| it.copy_from_slice(text));
+    }
+    Some(copy.into())
 }
 
 /// Takes the first of some bulk strings.
@@ -215,6 +236,9 @@ pub fn take_argument<'a>(arguments: &mut &'a [u8]) -> Option<&'a [u8]> {
 /// changes no data.
 const HARMLESS: &[u8] = b"*7\r\n$5\r\nTOUCH\r\n$0\r\n\r\n";
 const _: () = assert!(HARMLESS.len() == "*6\r\n$10\r\n\r\n".len() + Propagated::FIELD_EXPIRY.len());
+/// The same for the name of [`Propagated::MEMBER_EXPIRY`].
+const HARMLESS_NAME: &[u8] = b"$6\r\nEXISTS";
+const _: () = assert!(HARMLESS_NAME.len() == "$6\r\n".len() + Propagated::MEMBER_EXPIRY.len());
 
 #[derive(Default)]
 pub(super) struct Backlog {
@@ -253,13 +277,13 @@ impl Backlog {
         }
     }
 
-    /// Returns bytes from an offset on, and whether they leave out the expiry of a field; `None` if there are none.
-    pub fn read(&self, offset: u64, replica: &Replica) -> Option<(Bytes, bool)> {
+    /// Returns bytes from an offset on, and which expiry they leave out; `None` if there are none.
+    pub fn read(&self, offset: u64, replica: &Replica) -> Option<(Bytes, Option<Module>)> {
         let index = self.chunks.partition_point(|(start, _)| *start <= offset);
         let (start, chunk) = self.chunks.get(index.checked_sub(1)?)?;
         let skipped = (offset < self.end).then(|| (offset - start) as usize)?;
-        let (bytes, lacks_expiry) = chunk.bytes_for(replica);
-        Some((bytes.slice(skipped..), lacks_expiry))
+        let (bytes, left_out) = chunk.bytes_for(replica);
+        Some((bytes.slice(skipped..), left_out))
     }
 }
 

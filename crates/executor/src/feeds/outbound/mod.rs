@@ -45,6 +45,8 @@ pub struct Replica {
     pub acknowledges: bool,
     /// Whether it has announced itself as Coterie.
     pub is_coterie: bool,
+    /// Whether it is known to have the expiry of set members.
+    pub has_member_expiry: bool,
     /// Whether it has its copy.
     pub is_online: AtomicBool,
     /// Whether it has to be heard from: it has been sent its copy, and is of a kind that acknowledges.
@@ -72,6 +74,7 @@ impl Replica {
             follows,
             acknowledges: follows,
             is_coterie: false,
+            has_member_expiry: false,
             is_online: AtomicBool::new(false),
             is_owing: AtomicBool::new(false),
             complete_at: AtomicU64::new(0),
@@ -117,6 +120,9 @@ pub struct CopyPlan {
     /// The newest one that the reader takes. It is sent in the same way.
     #[serde(skip)]
     pub stream_format: StreamFormat,
+    /// Whether the reader takes the expiry of set members. It is sent in the same way.
+    #[serde(skip)]
+    pub keeps_member_expiry: bool,
 }
 
 /// A copy that has begun.
@@ -236,14 +242,16 @@ impl ReplicationStream {
     /// Takes the next bytes for a replica; `None` if it has all.
     pub fn next_for(&self, replica: &Replica) -> Option<Bytes> {
         let mut state = self.state.lock();
-        let (bytes, lacks_expiry) =
-            (state.backlog).read(replica.position.load(Relaxed), replica)?;
+        let (bytes, left_out) = (state.backlog).read(replica.position.load(Relaxed), replica)?;
         replica.position.fetch_add(bytes.len() as u64, Relaxed);
-        if lacks_expiry && state.note_missing(replica, Module::FIELD_EXPIRY) {
+        if let Some(module) = left_out
+            && state.note_missing(replica, module)
+        {
             drop(state);
             tracing::warn!(
                 replica = replica.client.address,
-                "a Redis replica lacks the expiry of hash fields, and no longer counts. If it is Redis 7.4 or later, raise replica-version and reconnect it"
+                "a Redis replica lacks the {}, and no longer counts. If its version has that, raise replica-version and reconnect it",
+                module.contents()
             );
         }
         Some(bytes)

@@ -79,10 +79,16 @@ impl Module {
         types: &[],
     };
 
-    /// Needs no probe: a replica lacks it once the stream has left out an expiry.
+    /// These two need no probe: a replica lacks one once the stream has left out an expiry.
     pub(super) const FIELD_EXPIRY: Module = Module {
         name: "field-expiry",
         contents: "expiry of hash fields",
+        command: &[],
+        types: &[],
+    };
+    pub(super) const MEMBER_EXPIRY: Module = Module {
+        name: "member-expiry",
+        contents: "expiry of set members",
         command: &[],
         types: &[],
     };

@@ -10,7 +10,7 @@ use coterie_base::offload::try_offload;
 use coterie_engine::backup::SNAPSHOT_FAILED;
 use coterie_executor::feeds::outbound::{Begun, Module};
 use coterie_rdb::export::{Envelope, Format, Tally};
-use coterie_rdb::requirement::{Requirement, STREAM};
+use coterie_rdb::requirement::{Requirement, SET, STREAM};
 use coterie_rdb::tap::AmbiguousStreams;
 use tokio::time::Instant;
 
@@ -108,6 +108,8 @@ impl<'l> Pieces<'l> {
             let is_stripped = |it: &Requirement| it.type_name == STREAM && !it.is_met_by(newest);
             envelope.has_stripped_streams |= requirements.iter().any(is_stripped);
             requirements.retain(|it| !is_stripped(it));
+            // The tally counts the members that have lost their expiry.
+            requirements.retain(|it| it.type_name != SET || self.copy.keeps_member_expiry);
             envelope.add(&answer.bytes, answer.tally);
             envelope.has_ambiguous_streams |= answer.has_ambiguous_streams;
             envelope.has_arrays |= answer.has_arrays;
@@ -134,7 +136,7 @@ impl<'l> Pieces<'l> {
         if link.replica.acknowledges && (has_stripped_streams || tally.dropped_expiries > 0) {
             tracing::warn!(
                 replica = link.replica.client.address,
-                "a snapshot lacks the expiry of hash fields, or the idempotency records or released entries of streams, \
+                "a snapshot lacks the expiry of fields or members, or the idempotency records or released entries of streams, \
                  which its replica may be too old for. If it is a later Redis, raise replica-version"
             );
         }

@@ -66,7 +66,13 @@ fn flatten<T>(reply: Result<Result<T, String>, EndpointError>) -> Result<T, Feed
 fn encode_ask(&(feed, ask): &(u64, Ask)) -> Vec<u8> {
     match ask {
         Ask::Piece(copy) => encode(&(feed, Ask::Keys(copy), true)),
-        Ask::Cut(Some(copy)) => encode(&(feed, ask, copy.streams, copy.stream_format)),
+        Ask::Cut(Some(copy)) => encode(&(
+            feed,
+            ask,
+            copy.streams,
+            copy.stream_format,
+            copy.keeps_member_expiry,
+        )),
         _ => encode(&(feed, ask)),
     }
 }
@@ -77,7 +83,9 @@ fn decode_ask(bytes: &[u8]) -> Option<(u64, Ask)> {
         ((feed, Ask::Cut(Some(mut copy))), rest @ [_, ..]) => {
             let (streams, rest) = postcard::take_from_bytes(rest).ok()?;
             copy.streams = streams;
-            copy.stream_format = postcard::from_bytes(rest).unwrap_or_default();
+            let (stream_format, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+            copy.stream_format = stream_format;
+            copy.keeps_member_expiry = postcard::from_bytes(rest).unwrap_or_default();
             (feed, Ask::Cut(Some(copy)))
         }
         (asked, _) => asked,

@@ -95,7 +95,8 @@ fn attach(node: &Arc<Node>, replica: &Arc<Replica>) -> Arc<ReplicationStream> {
 pub(super) async fn write_copy(node: &Arc<Node>, file: &Arc<File>) -> Result<Tally, FeedError> {
     let address = || "file:0".to_owned();
     let client = Client::new(0, address(), address(), true, -1, node.now_ms());
-    let replica = Replica::new(client.into(), (String::new(), 0), Format::Redis8, false);
+    let mut replica = Replica::new(client.into(), (String::new(), 0), Format::Redis8, false);
+    replica.has_member_expiry = true;
     let replica = Arc::new(replica);
     let link = Link {
         node: node.clone(),
@@ -180,6 +181,7 @@ impl Link {
             is_followed: self.replica.follows,
             streams: self.ambiguous_streams().unwrap_or_default(),
             stream_format: self.stream_format(),
+            keeps_member_expiry: self.replica.has_member_expiry,
         }
     }
 

@@ -5,7 +5,7 @@
 use coterie_executor::feeds::outbound::Module;
 use coterie_executor::session::replica::Server;
 use coterie_rdb::export::Format;
-use coterie_rdb::requirement::{Requirement, STREAM};
+use coterie_rdb::requirement::{Requirement, SET, STREAM};
 
 use super::link::Link;
 
@@ -31,6 +31,7 @@ impl Link {
         let may_be_sent = match requirement.type_name.as_str() {
             // It arrives without the state that is not replicated afterwards either.
             STREAM => true,
+            SET => self.replica.has_member_expiry,
             _ => requirement.is_of_state() && self.replica.format != Format::Redis7,
         };
         if !self.is_checked() || may_be_sent {

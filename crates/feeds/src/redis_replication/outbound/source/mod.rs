@@ -319,6 +319,7 @@ impl Source {
         let style = Style {
             format: copy.format,
             stream_format: copy.stream_format,
+            keeps_member_expiry: copy.keeps_member_expiry,
             keeps_active_times: !node.config.load().redis_version.is_before_7_2(),
             access: moment.access,
             now_ms: if copy.is_followed { 0 } else { moment.now_ms },
