@@ -14,6 +14,7 @@ mod database_users;
 mod disk_tier;
 mod drills;
 mod embedded_cluster;
+mod expiring_members;
 mod front_ends;
 mod http;
 mod introspection;

@@ -52,6 +52,7 @@ static FAMILIES: &[&[CommandSpec]] = &[
     sentinel::COMMANDS,
     server::COMMANDS,
     sets::COMMANDS,
+    sets::EXPIRY_COMMANDS,
     slowlog::COMMANDS,
     slowlog::command_log::COMMANDS,
     sort::COMMANDS,

@@ -78,6 +78,12 @@ pub fn encoding_name(entry: &Entry, config: &Config) -> &'static str {
             None => "hashtable",
         },
         Kind::Set => match entry.set() {
+            Some(set) if set.has_expiring_members() && !is_7_0 => {
+                match fits_set_listpack(set, config) {
+                    true => "listpackex",
+                    false => "hashtable",
+                }
+            }
             Some(set) if is_compact_set(set, config) => "intset",
             Some(set) if is_listpack_set(set, config) => "listpack",
             _ => "hashtable",
@@ -115,9 +121,11 @@ fn fits_listpack(list: ListView<'_>, config: &Config) -> bool {
 
 /// Returns whether Redis would encode a set that is no intset as a listpack: it has never had many members or a long one.
 pub fn is_listpack_set(set: SetView<'_>, config: &Config) -> bool {
-    !config.redis_version.is_before_7_2()
-        && !set.is_of_integers()
-        && set.peak_len() as u64 <= config.set_max_listpack_entries
+    !config.redis_version.is_before_7_2() && !set.is_of_integers() && fits_set_listpack(set, config)
+}
+
+fn fits_set_listpack(set: SetView<'_>, config: &Config) -> bool {
+    set.peak_len() as u64 <= config.set_max_listpack_entries
         && set.longest_bytes() as u64 <= config.set_max_listpack_value
 }
 

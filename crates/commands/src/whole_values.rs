@@ -14,6 +14,9 @@ const PLAIN_EFFECTS_MAX: Limit = Limit::new(128).in_unit_tests(4);
 /// A difference is logged if at most one of this many members changes. Each takes an effect, and an entry for the rollback.
 const MEMBERS_PER_CHANGE: usize = 8;
 
+/// An element with its value and expiry.
+type Element<'e> = (&'e [u8], &'e [u8], Option<u64>);
+
 /// Applies the effects that give a key a value, if there are any.
 pub fn write<'e>(
     call: &mut Call<'_, '_>,
@@ -67,10 +70,10 @@ pub fn store<'e>(
     call: &mut Call<'_, '_>,
     (key, kind): (&'e [u8], Kind),
     count: usize,
-    elements: impl Iterator<Item = (&'e [u8], &'e [u8])> + Clone,
+    elements: impl Iterator<Item = Element<'e>> + Clone,
 ) -> Result<bool, CommandError> {
     let is_there = call.transaction.is_there(call.database, key);
-    let set = |(name, value)| element_effect(kind, key, (name, value, None));
+    let set = |element| element_effect(kind, key, element);
     let mut memory = WorkingSet::new(call.node);
     if let Some(old) = editable(call, (key, kind), count)
         && let Some(difference) = Difference::of(call, &mut memory, old, count, elements.clone())
@@ -115,12 +118,13 @@ fn editable<'c>(
         _ => return None,
     };
     let old = transaction.find(call.database, key)?;
-    (count as u64 > compact_max && old.kind() == kind && old.is_in_memory()).then_some(old)
+    let is_plain = old.kind() == kind && old.is_in_memory() && old.next_lapse().is_none();
+    (count as u64 > compact_max && is_plain).then_some(old)
 }
 
 /// The changes that turn a set or sorted set into another.
 struct Difference<'e> {
-    changed: Vec<(&'e [u8], &'e [u8])>,
+    changed: Vec<Element<'e>>,
     removed: Vec<Vec<u8>>,
 }
 
@@ -134,18 +138,18 @@ impl<'e> Difference<'e> {
         memory: &mut WorkingSet<'_>,
         old: &Entry,
         count: usize,
-        new: impl Iterator<Item = (&'e [u8], &'e [u8])> + Clone,
+        new: impl Iterator<Item = Element<'e>> + Clone,
     ) -> Option<Self> {
         let (most, mut changed, mut removals) =
             (count / MEMBERS_PER_CHANGE, Vec::new(), old.element_count());
-        for (member, value) in new.clone() {
+        for (member, value, at) in new.clone() {
             let is_same = match old.sorted_set() {
                 Some(set) => set.score(member).map(|it| Score::encode(it) == value),
-                None => old.set()?.contains(member).then_some(true),
+                None => old.set()?.contains(member).then_some(at.is_none()),
             };
             removals -= usize::from(is_same.is_some());
             if is_same != Some(true) {
-                (changed.len() < most).then(|| changed.push((member, value)))?;
+                (changed.len() < most).then(|| changed.push((member, value, at)))?;
             }
         }
         let changes = Some(changed.len() + removals).filter(|it| *it <= most)?;

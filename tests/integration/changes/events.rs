@@ -13,6 +13,7 @@ const CHANGES: &str = r#"SET s a EX 9000; APPEND s bc; SETRANGE s 7 x; SETRANGE 
 PERSIST s; INCR n; INCRBYFLOAT n 0.5; EXPIRE n 9000; SETBIT bits 77 1; PFADD log a b; PFCOUNT log; PFADD log c
 HSET h a 1 b 2 c 3; HEXPIRE h 9000 FIELDS 2 a b; HSET h a 4; HINCRBY h b 1; HDEL h c; EXPIRE h 9000; COPY h h2
 HDEL h a b; HSET h d 1; SADD set 1 2 x y; SPOP set; SMOVE set other x; SUNIONSTORE s set other
+SADDEX members EX 9000 MEMBERS 3 a b c; SPERSIST members MEMBERS 1 b; SMOVE members other c
 ZADD z -inf a 0.1 b 0.1 c 2 d inf e; ZINCRBY z 1 d; ZREM z b; GEOADD places 10 60 oslo
 ZUNIONSTORE ranks 1 numbers; ZREMRANGEBYSCORE z 0 3; ZREMRANGEBYRANK ranks 5 250; ZPOPMIN ranks 2; DEL numbers
 RPUSH l a b c 7; LPUSH l y z; LINSERT l BEFORE b m; LSET l 0 first; LREM l 1 a; LMOVE l l LEFT RIGHT
@@ -45,6 +46,8 @@ fn events_of_every_type_rebuild_the_data() {
     events.extend(watcher.wait_for(client, EventType::Expired));
     run_all(client, "HPEXPIRE h2 1 FIELDS 1 a");
     events.extend(watcher.wait_for(client, EventType::HashExpired));
+    run_all(client, "SPEXPIRE members 1 MEMBERS 1 a");
+    events.extend(watcher.wait_for(client, EventType::SetExpired));
     watcher.assert_mirrors(client, "*");
     assert_eq!(watcher.mirror.resets, resets);
 

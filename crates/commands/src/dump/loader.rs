@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use coterie_disk::wal::{Log, NoRoom};
-use coterie_engine::{Moment, Scope, Transaction};
+use coterie_engine::{Engine, Moment, Scope, Transaction};
 use coterie_executor::call::bytes_max;
 use coterie_executor::node::Node;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
 use coterie_rdb::exact;
 use coterie_rdb::file::{FileError, Item, Key};
-use coterie_store::effect::{Effect, StringEncoding};
+use coterie_store::effect::{Effect, Kind, StringEncoding};
 use coterie_store::partition::pinned::UnreadableKey;
 use coterie_store::{PREFETCH_KEYS, Prefetch};
 
@@ -33,6 +34,10 @@ pub enum NotLoaded {
     NoRoom(NoRoom),
     #[error("the node is part of a cluster")]
     Clustered,
+    #[error(
+        "the file has sets with expiring members, which the previous version of Coterie does not have. Finalize the upgrade first"
+    )]
+    Unfinalized,
     #[error(transparent)]
     Part(#[from] Mismatch),
     #[error(transparent)]
@@ -74,6 +79,8 @@ enum Put {
     Foreign(Item<'static>),
     /// The log has no room for this many bytes yet.
     Needs(usize),
+    /// The cluster version lacks something that the value has.
+    Unfinalized,
 }
 
 impl<'n> KeyLoader<'n> {
@@ -132,7 +139,7 @@ impl<'n> KeyLoader<'n> {
                 && needed == 0
                 && transaction.changed_bytes() < RECORD_BYTES
             {
-                match put(&mut transaction, engine.log(), key)? {
+                match put(&mut transaction, engine, key)? {
                     Put::Stored => group = rest,
                     Put::Expired => (group, self.expired) = (rest, self.expired + 1),
                     Put::Foreign(item) => {
@@ -140,6 +147,10 @@ impl<'n> KeyLoader<'n> {
                         group = rest;
                     }
                     Put::Needs(bytes) => needed = bytes,
+                    Put::Unfinalized => {
+                        transaction.commit();
+                        return Err(NotLoaded::Unfinalized);
+                    }
                 }
             }
             transaction.commit();
@@ -149,10 +160,14 @@ impl<'n> KeyLoader<'n> {
 }
 
 /// Adds a key to the database of a transaction.
-fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
+fn put(
+    transaction: &mut Transaction<'_>,
+    engine: &Engine,
+    key: &Key<'_>,
+) -> Result<Put, NotLoaded> {
     let (expire_at, now_ms) = (key.expires_at_ms, transaction.now_ms());
     if key.elements_before() > 0 {
-        return put_part(transaction, log, key);
+        return put_part(transaction, engine, key);
     }
     if expire_at.is_some_and(|at| at < now_ms) {
         return Ok(Put::Expired);
@@ -164,7 +179,7 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
             encoding: StringEncoding::of(&value),
             expire_at,
         };
-        return Ok(apply(transaction, log, key, &[put]));
+        return Ok(apply(transaction, engine, key, &[put]));
     }
     let value = match key.any_value() {
         Ok(value) => value,
@@ -181,14 +196,18 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
     let copied = Copied { value, expire_at };
     Ok(apply(
         transaction,
-        log,
+        engine,
         key,
         &Vec::from_iter(copied.effects(&key.name)),
     ))
 }
 
 /// Continues a long list, stream or module value.
-fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
+fn put_part(
+    transaction: &mut Transaction<'_>,
+    engine: &Engine,
+    key: &Key<'_>,
+) -> Result<Put, NotLoaded> {
     let database = transaction.moment().database;
     transaction.read_under_locks();
     transaction
@@ -199,23 +218,35 @@ fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Resu
         let payload = key.payload();
         let part = exact::part_of(&payload).ok_or(Mismatch)?;
         let effect = module_effect(&key.name, entry, key.elements_before(), &part)?;
-        return Ok(effect.map_or(Put::Stored, |it| apply(transaction, log, key, &[it.0])));
+        return Ok(effect.map_or(Put::Stored, |it| apply(transaction, engine, key, &[it.0])));
     }
     let part = key.value().map_err(NotLoaded::Damaged)?;
     let more = Continuation::new(entry, key.elements_before(), part, Incarnation::default())?;
     Ok(more.map_or(Put::Stored, |more| {
-        apply(transaction, log, key, &more.effects(&key.name))
+        apply(transaction, engine, key, &more.effects(&key.name))
     }))
 }
 
 fn apply(
     transaction: &mut Transaction<'_>,
-    log: &Log,
+    engine: &Engine,
     key: &Key<'_>,
     effects: &[Effect<'_>],
 ) -> Put {
+    let is_newer = |it: &Effect<'_>| {
+        matches!(
+            it,
+            Effect::FieldUntil {
+                kind: Kind::Set,
+                ..
+            }
+        )
+    };
+    if !engine.may_write(Capability::NewerRedis) && effects.iter().any(is_newer) {
+        return Put::Unfinalized;
+    }
     let bytes = effects.iter().map(bytes_max).sum();
-    if !log.has_room(transaction.changed_bytes() + bytes) {
+    if !engine.log().has_room(transaction.changed_bytes() + bytes) {
         return Put::Needs(bytes);
     }
     let (database, clock) = (transaction.moment().database, transaction.moment().access);

@@ -11,6 +11,7 @@ use coterie_config::Config;
 use coterie_executor::admission::resources::check_allocation;
 use coterie_executor::{Call, CommandError, CommandResult, working_memory};
 use coterie_protocol::Incarnation;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::text::parse_i64;
 use coterie_rdb::AnyValue;
 use coterie_store::effect::{Effect, Kind, StringEncoding};
@@ -199,7 +200,7 @@ fn end(call: &mut Call<'_, '_>, key: &[u8], is_there: bool) -> CommandResult {
     Ok(())
 }
 
-/// Converts a decoded value to its stored form; `None` for a hash whose fields have all expired.
+/// Converts a decoded value to its stored form; `None` for a hash or set whose elements have all expired.
 pub(crate) fn kept(value: AnyValue, now_ms: u64, incarnation: Incarnation) -> Option<Value> {
     let value = match value {
         AnyValue::Core(value) => value,
@@ -217,7 +218,7 @@ pub(crate) fn kept(value: AnyValue, now_ms: u64, incarnation: Incarnation) -> Op
             attributes,
         } => {
             elements.retain(|(_, _, until)| until.is_none_or(|at| at > now_ms));
-            if elements.is_empty() && kind == Kind::Hash {
+            if elements.is_empty() && matches!(kind, Kind::Hash | Kind::Set) {
                 return None;
             }
             // Only writes to an eventually consistent database have an incarnation, and only such a database keeps siblings.
@@ -295,6 +296,15 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
             return Ok((value, memory));
         }
     };
+    if let coterie_rdb::Value::Elements {
+        kind: Kind::Set,
+        elements,
+        ..
+    } = core
+        && elements.iter().any(|(_, _, until)| until.is_some())
+    {
+        call.node.require(Capability::NewerRedis)?;
+    }
     call.offload_policy.allow_elements(match core {
         coterie_rdb::Value::String(_) => 0,
         coterie_rdb::Value::List(values) => values.len(),

@@ -1,5 +1,8 @@
-//! Expiry of keys.
+//! Expiry of keys, and what hashes and sets share of that of their elements.
 
+pub(crate) mod arguments;
+pub(crate) mod elements;
+pub(crate) mod options;
 mod table;
 
 use coterie_base::events::EventClasses;

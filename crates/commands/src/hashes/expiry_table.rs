@@ -2,47 +2,25 @@
 
 use coterie_executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KeyFlags, KeySpec, block, command,
-    integer, one_of, string, unix_time, word,
+    integer, one_of, string, word,
 };
 
 use super::expiry::{
     hexpire, hexpireat, hexpiretime, hpersist, hpexpire, hpexpireat, hpexpiretime, hpttl, httl,
 };
 use super::timed::{hgetdel, hgetex, hsetex};
+use crate::expiry::arguments::{
+    CONDITION, EX, EXAT, EXPIRATION, MILLISECONDS, PX, PXAT, SECONDS, UNIX_MILLISECONDS,
+    UNIX_SECONDS,
+};
 
 const FIELDS: Argument = block(
     "fields",
     &[integer("numfields"), string("field").multiple()],
 )
 .after("FIELDS");
-const CONDITION: Argument = one_of(
-    "condition",
-    &[
-        word("nx", "NX"),
-        word("xx", "XX"),
-        word("gt", "GT"),
-        word("lt", "LT"),
-    ],
-)
-.optional();
-
 const NAMED: &str = "O(1) for each field";
 
-const SECONDS: Argument = integer("seconds");
-const MILLISECONDS: Argument = integer("milliseconds");
-const UNIX_SECONDS: Argument = unix_time("unix-time-seconds");
-const UNIX_MILLISECONDS: Argument = unix_time("unix-time-milliseconds");
-
-const EX: Argument = SECONDS.after("EX");
-const PX: Argument = MILLISECONDS.after("PX");
-const EXAT: Argument = UNIX_SECONDS.after("EXAT");
-const PXAT: Argument = UNIX_MILLISECONDS.after("PXAT");
-/// The options for the expiry of a field that is set.
-pub const EXPIRATION: Argument = one_of(
-    "expiration",
-    &[EX, PX, EXAT, PXAT, word("keepttl", "KEEPTTL")],
-)
-.optional();
 const PAIR: Argument = block("data", &[string("field"), string("value")]);
 
 /// Common properties of the commands on the expiry of fields.

@@ -10,11 +10,8 @@ mod single;
 mod table;
 mod timed;
 
-pub(crate) use expiry::resolve as resolve_expiry;
 pub use expiry_table::COMMANDS as EXPIRY_COMMANDS;
-pub(crate) use expiry_table::EXPIRATION;
 pub use table::COMMANDS;
-pub(crate) use timed::form_of as expiry_form;
 
 use coterie_executor::{Call, CommandError};
 use coterie_store::effect::Effect;

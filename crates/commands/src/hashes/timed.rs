@@ -1,154 +1,20 @@
 //! Reading or setting fields together with their expiry: `HGETEX`, `HSETEX`, `HGETDEL`.
 
 use coterie_executor::working_memory::check_reply;
-use coterie_executor::{Call, CommandError, CommandResult};
-use coterie_protocol::Request;
-use coterie_protocol::text::parse_i64;
+use coterie_executor::{Call, CommandResult};
 use coterie_store::effect::{Effect, Kind};
 use coterie_store::element_effect;
 use hashbrown::{HashMap, HashSet};
 
-use super::expiry::{Change, NOT_POSITIVE, change_fields, fields, resolve};
 use super::{hash, hash_of};
-use crate::expiry::{Form, MILLISECONDS, SECONDS, UNIX_MILLISECONDS, UNIX_SECONDS};
-
-/// The differences between the options of `HGETEX` and `HSETEX`.
-struct Grammar {
-    command: &'static str,
-    /// Number of arguments for each field.
-    width: usize,
-    /// The option about expiry that takes no time, and its meaning.
-    timeless: (&'static str, Expiry),
-    has_conditions: bool,
-}
-
-const GETTING: Grammar = Grammar {
-    command: "hgetex",
-    width: 1,
-    timeless: ("PERSIST", Expiry::Remove),
-    has_conditions: false,
-};
-const SETTING: Grammar = Grammar {
-    command: "hsetex",
-    width: 2,
-    timeless: ("KEEPTTL", Expiry::Keep),
-    has_conditions: true,
-};
-
-/// A change to the expiry of the named fields.
-#[derive(Clone, Copy)]
-enum Expiry {
-    Keep,
-    Remove,
-    /// They expire at this time, in Unix milliseconds.
-    At(u64),
-    /// The time has passed, so they are deleted.
-    Passed,
-}
-
-/// The options, which may come in any order.
-#[derive(Default)]
-struct Options {
-    /// Positions of the fields, with their values if there are any.
-    fields: std::ops::Range<usize>,
-    expiry: Option<Expiry>,
-    /// `FXX` or `FNX`: whether all fields must exist, or none may.
-    must_exist: Option<bool>,
-    /// `XX` or `NX` of Valkey: the same for the key.
-    key_must_exist: Option<bool>,
-}
-
-impl Options {
-    fn parse(request: Request<'_>, grammar: &Grammar, now_ms: u64) -> Result<Self, CommandError> {
-        let mut options = Options::default();
-        let mut at = 2;
-        while let Some(word) = request.get(at) {
-            let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-            let (timeless, meaning) = grammar.timeless;
-            let form = form_of(word);
-            at += 1;
-            if is("FIELDS") {
-                at = options.read_fields(request, at, grammar)?;
-            } else if (form.is_some() || is(timeless)) && options.expiry.is_some() {
-                return Err(CommandError::err(format_args!(
-                    "Only one of EX, PX, EXAT, PXAT or {timeless} arguments can be specified"
-                )));
-            } else if let Some(form) = form {
-                let text = request
-                    .get(at)
-                    .ok_or(CommandError::line("ERR missing expire time"))?;
-                let time = resolve(form, text, now_ms, grammar.command)?;
-                options.expiry = Some(if time > now_ms {
-                    Expiry::At(time)
-                } else {
-                    Expiry::Passed
-                });
-                at += 1;
-            } else if is(timeless) {
-                options.expiry = Some(meaning);
-            } else if grammar.has_conditions && (is("XX") || is("NX")) {
-                if options.key_must_exist.replace(is("XX")) == Some(is("NX")) {
-                    return Err(CommandError::Syntax);
-                }
-            } else if !grammar.has_conditions || !is("FXX") && !is("FNX") {
-                return Err(CommandError::quoting("ERR unknown argument: ", word, ""));
-            } else if options.must_exist.replace(is("FXX")).is_some() {
-                return Err(CommandError::line(
-                    "ERR Only one of FXX or FNX arguments can be specified",
-                ));
-            }
-        }
-        if options.fields.is_empty() {
-            return Err(CommandError::line("ERR missing FIELDS argument"));
-        }
-        Ok(options)
-    }
-
-    /// Parses the number of fields at this position. Returns the position after them.
-    fn read_fields(
-        &mut self,
-        request: Request<'_>,
-        at: usize,
-        grammar: &Grammar,
-    ) -> Result<usize, CommandError> {
-        if !self.fields.is_empty() {
-            return Err(CommandError::line(
-                "ERR FIELDS keyword specified multiple times",
-            ));
-        }
-        let count = request
-            .get(at)
-            .ok_or(CommandError::Arity(grammar.command.into()))?;
-        let count = parse_i64(count);
-        let count = count.filter(|count| (1..=i32::MAX.into()).contains(count));
-        let count = count.ok_or(CommandError::line("ERR invalid number of fields"))?;
-        self.fields = at + 1..at + 1 + count as usize * grammar.width;
-        if self.fields.end > request.len() {
-            return Err(CommandError::line("ERR wrong number of arguments"));
-        }
-        Ok(self.fields.end)
-    }
-}
-
-/// Returns the format of the time that follows an option; `None` if the option takes none.
-pub(crate) fn form_of(word: &[u8]) -> Option<Form> {
-    let forms = [
-        ("EX", SECONDS),
-        ("PX", MILLISECONDS),
-        ("EXAT", UNIX_SECONDS),
-        ("PXAT", UNIX_MILLISECONDS),
-    ];
-    let found = forms
-        .iter()
-        .find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
-    found.map(|(_, form)| *form)
-}
+use crate::expiry::elements::{Change, FIELDS, change_fields, fields};
+use crate::expiry::options::{Expiry, HGETEX, HSETEX, Options};
 
 /// `HSETEX`: sets fields and their expiry, on request only if all or none of them exist.
 pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, kind) = (request.arg(1), Kind::Hash);
-    let options = Options::parse(request, &SETTING, call.transaction.now_ms())?;
+    let options = Options::parse(request, &HSETEX, call.transaction.now_ms())?;
     let expiry = options.expiry.unwrap_or(Expiry::Remove);
     let pairs = options
         .fields
@@ -207,7 +73,7 @@ pub fn hsetex(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn hgetex(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     hash_of(call.transaction.find(call.database, request.arg(1)))?;
-    let options = Options::parse(request, &GETTING, call.transaction.now_ms())?;
+    let options = Options::parse(request, &HGETEX, call.transaction.now_ms())?;
     let fields: Vec<_> = options.fields.map(|at| request.arg(at)).collect();
     get(call, &fields, options.expiry.unwrap_or(Expiry::Keep))
 }
@@ -215,7 +81,7 @@ pub fn hgetex(call: &mut Call<'_, '_>) -> CommandResult {
 /// `HGETDEL`: returns the values of fields, and deletes them.
 pub fn hgetdel(call: &mut Call<'_, '_>) -> CommandResult {
     hash_of(call.transaction.find(call.database, call.request.arg(1)))?;
-    let fields = fields(call.request, 2, NOT_POSITIVE)?;
+    let fields = fields(call.request, FIELDS)?;
     get(call, &fields, Expiry::Passed)
 }
 
@@ -251,5 +117,5 @@ fn get(call: &mut Call<'_, '_>, fields: &[&[u8]], expiry: Expiry) -> CommandResu
         changes.contains_key(it) && (matches!(expiry, Expiry::At(_)) || seen.insert(*it))
     });
     call.reserve_for_reply()?;
-    change_fields(call, &changes, named, length)
+    change_fields(call, FIELDS, &changes, named, length)
 }

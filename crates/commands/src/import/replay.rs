@@ -142,7 +142,7 @@ pub fn count_from_now(node: &Node) -> Result<(), NotLoaded> {
             let at = Some(*at);
             let effect = match field {
                 None => Effect::ExpireAt { key, at },
-                Some((field, value)) => element_effect(Kind::Hash, key, (field, value, at)),
+                Some((kind, field, value)) => element_effect(*kind, key, (field, value, at)),
             };
 
             wait_for_room(engine.log(), bytes_max(&effect))?;
@@ -154,8 +154,8 @@ pub fn count_from_now(node: &Node) -> Result<(), NotLoaded> {
     Ok(())
 }
 
-/// A field of a hash, with its value.
-type Field = (Vec<u8>, Vec<u8>);
+/// A field of a hash or a member of a set, with its value.
+type Field = (Kind, Vec<u8>, Vec<u8>);
 
 /// Notes the expiry of a key, and those of its fields with their values, that were counted from [`LONG_AGO_MS`].
 fn note_relative(entry: &Entry, mut note: impl FnMut(Option<Field>, u64)) {
@@ -163,11 +163,11 @@ fn note_relative(entry: &Entry, mut note: impl FnMut(Option<Field>, u64)) {
     if let Some(at) = entry.expire_at().filter(is_relative) {
         note(None, at);
     }
-    // A hash with expiring fields never becomes a stub.
-    if !entry.is_stub() && entry.hash().is_some() {
+    // A value with expiring elements never becomes a stub.
+    if entry.next_lapse().is_some() {
         entry.for_each_element(|field, value, at| {
             if let Some(at) = at.filter(is_relative) {
-                note(Some((field.to_vec(), value.to_vec())), at);
+                note(Some((entry.kind(), field.to_vec(), value.to_vec())), at);
             }
         });
     }

@@ -6,7 +6,8 @@ use coterie_protocol::OwnedRequest;
 use coterie_protocol::text::{parse_i64, parse_u64};
 
 use super::{Words, quoted, set_once};
-use crate::hashes::{expiry_form, resolve_expiry};
+use crate::expiry::elements::resolve as resolve_expiry;
+use crate::expiry::options::form_of as expiry_form;
 use crate::strings::digest_of;
 
 #[derive(Clone, Copy)]

@@ -6,7 +6,7 @@ use coterie_executor::spec::{
 };
 
 use super::{batch, compute, functions, read, write};
-use crate::hashes::EXPIRATION;
+use crate::expiry::arguments::EXPIRATION;
 
 const RANGE_KEY: Argument = string("range-key");
 const FUNCTION: Argument = string("function");

@@ -9,7 +9,7 @@ use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
 use coterie_protocol::text::parse_i64;
 use coterie_store::{Kind, SetView, Text, Weighed};
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use crate::value::set_of;
 use crate::whole_values;
@@ -120,7 +120,9 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     let members = combine(call, memory, 2..call.request.len(), operation, usize::MAX)?;
     let key = call.request.arg(1);
     let old = call.transaction.overwritten_kind(call.database, key);
-    let elements = members.iter().map(|member| (member, &[][..]));
+    let times = expiries(call, memory, &members, operation)?;
+    let elements = (members.iter().enumerate())
+        .map(|(index, member)| (member, &[][..], times.get(index).copied().flatten()));
     let is_there = whole_values::store(call, (key, Kind::Set), members.len(), elements)?;
     let event = match operation {
         Operation::Intersection => "sinterstore",
@@ -131,6 +133,43 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     call.notify_stored(EventClasses::SET, event, key, is_there);
     call.reply.integer(members.len() as i64);
     Ok(())
+}
+
+/// Returns when each stored member expires; nothing if no source has an expiry. That is the latest of its times in a union, and else
+/// the earliest. As in Redis, a source in which the member does not expire has no say.
+fn expiries(
+    call: &Call<'_, '_>,
+    memory: &mut WorkingSet<'_>,
+    members: &Members,
+    operation: Operation,
+) -> Result<Vec<Option<u64>>, CommandError> {
+    let count = if operation == Operation::Difference {
+        1
+    } else {
+        usize::MAX
+    };
+    let keys = call.request.iter().skip(2).take(count);
+    let sources = keys.filter_map(|key| call.transaction.find(call.database, key)?.set());
+    let sources = Vec::from_iter(sources.filter(|set| set.has_expiring_members()));
+    if sources.is_empty() {
+        return Ok(Vec::new());
+    }
+    memory.grow(members.len() * size_of::<Option<u64>>())?;
+    if operation != Operation::Union {
+        let earliest = |member: &[u8]| sources.iter().filter_map(|set| set.expire_at(member)).min();
+        return Ok(members.iter().map(earliest).collect());
+    }
+    // A search of every source for every member would be quadratic.
+    memory.grow(members.len() * HASHED_BYTES)?;
+    let mut latest = HashMap::new();
+    for set in sources {
+        for member in set.members() {
+            let at = latest.entry(member).or_insert(None);
+            *at = set.expire_at(&member).max(*at);
+        }
+    }
+    let time = |member| latest.get(&Text::from(member)).copied().flatten();
+    Ok(members.iter().map(time).collect())
 }
 
 /// `SINTERCARD`: counts the members that all sets have in common.

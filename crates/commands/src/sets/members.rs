@@ -24,7 +24,7 @@ pub fn sadd(call: &mut Call<'_, '_>) -> CommandResult {
         .iter()
         .skip(2)
         .filter(|member| !present.is_some_and(|set| set.contains(member)));
-    let effects: SmallVec<Effect<'_>, 1> = new.map(|member| added(key, member)).collect();
+    let effects: SmallVec<Effect<'_>, 1> = new.map(|member| added(key, member, None)).collect();
     let mut count = 0;
     if !effects.is_empty() {
         call.reserve(&effects, 0)?;
@@ -61,7 +61,7 @@ fn change_members(call: &mut Call<'_, '_>, removes: bool) -> CommandResult {
             effects.push(if removes {
                 removed(key, member)
             } else {
-                added(key, member)
+                added(key, member, present.and_then(|set| set.expire_at(member)))
             });
         }
     }
@@ -115,7 +115,7 @@ pub fn smembers(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// `SMOVE`: moves a member from one set to another.
+/// `SMOVE`: moves a member from one set to another, with its expiry.
 pub fn smove(call: &mut Call<'_, '_>) -> CommandResult {
     let [source, destination, member] = [1, 2, 3].map(|index| call.request.arg(index));
     let database = call.database;
@@ -123,28 +123,41 @@ pub fn smove(call: &mut Call<'_, '_>) -> CommandResult {
     call.transaction.is_there(database, destination);
     let from = call.transaction.get(database, source);
     let is_missing = from.is_none();
-    let (is_member, is_there) = if is_missing {
-        (false, false)
+    let expiry_in = |set: SetView<'_>| set.contains(member).then(|| set.expire_at(member));
+    let (moved, replaced) = if is_missing {
+        (None, None)
     } else {
-        let is_member = set_of(from)?.is_some_and(|set| set.contains(member));
+        let moved = set_of(from)?.and_then(expiry_in);
         let to = set_of(call.transaction.get(database, destination))?;
-        (is_member, to.is_some_and(|set| set.contains(member)))
+        (moved, to.and_then(expiry_in))
     };
-    if is_member && source != destination {
-        let effects = [removed(source, member), added(destination, member)];
+    if let Some(at) = moved
+        && source != destination
+    {
+        let effects = [removed(source, member), added(destination, member, at)];
+        let event = match at {
+            Some(_) => Some("sexpire"),
+            None => replaced.flatten().map(|_| "spersist"),
+        };
         call.reserve(&effects, 0)?;
         // As for `SADD`: in an eventually consistent database, an existing member is written too, since another replica may
         // lack it.
-        let is_change = !is_there || call.transaction.is_eventually_consistent();
+        let is_change =
+            replaced.is_none() || event.is_some() || call.transaction.is_eventually_consistent();
         for effect in &effects[..1 + usize::from(is_change)] {
             call.transaction.apply(database, effect);
         }
         call.notify_taken(EventClasses::SET, "srem", source);
-        if !is_there {
-            call.notify(EventClasses::SET, "sadd", destination);
+        for name in replaced
+            .is_none()
+            .then_some("sadd")
+            .into_iter()
+            .chain(event)
+        {
+            call.notify(EventClasses::SET, name, destination);
         }
     }
-    call.reply.integer(is_member.into());
+    call.reply.integer(moved.is_some().into());
     Ok(())
 }
 

@@ -248,7 +248,7 @@ fn store(call: &mut Call<'_, '_>, key: &[u8], values: &[Vec<u8>]) -> CommandResu
     let elements = positions
         .iter()
         .zip(values)
-        .map(|(position, value)| (position.as_bytes(), &value[..]));
+        .map(|(position, value)| (position.as_bytes(), &value[..], None));
     let is_there = whole_values::store(call, (key, Kind::List), values.len(), elements)?;
     call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::LIST, "sortstore", key, is_there);

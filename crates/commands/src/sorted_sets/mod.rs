@@ -123,7 +123,7 @@ pub fn replace(
     let elements = members
         .iter()
         .zip(&scores)
-        .map(|((member, _), score)| (&member[..], &score[..]));
+        .map(|((member, _), score)| (&member[..], &score[..], None));
     let is_there = whole_values::store(call, (key, Kind::SortedSet), members.len(), elements)?;
     call.transaction.notify_overwritten(call.database, key, old);
     call.notify_stored(EventClasses::SORTED_SET, event, key, is_there);
