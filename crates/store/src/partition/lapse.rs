@@ -67,7 +67,7 @@ impl Partition {
             change.unwrap_or(0)
         };
         // Some of those that are due may be left for a later step.
-        let is_gone = |field: &Vec<u8>| self.is_absent(database, key, Some((kind, field)));
+        let is_gone = |field: &Vec<u8>| self.is_absent(database, key, Some((kind, &field[..])));
         let fields = Subkeys::of(due.into_iter().flatten().filter(is_gone));
         (removal.detail.deadline, removal.detail.fields) = (0, fields);
         removal.what = (self.entry(database, key))
