@@ -27,7 +27,7 @@ use crate::routing::router::Way;
 use crate::session::{Origin, Session};
 use crate::waiting::message::Answer;
 use crate::waiting::{Absence, UNBLOCKED, ended, nothing, outlasts, until};
-use crate::{CommandError, Deferred, commit, distributed};
+use crate::{CommandError, Deferred, commit, distributed, table};
 
 /// Place where a client waits.
 enum Placed {
@@ -112,9 +112,34 @@ impl Parked {
         }
     }
 
+    /// Returns the client's reply. A command may have another request executed if its wait has no result.
+    async fn finish(&self, ended: Option<Vec<u8>>) -> Vec<u8> {
+        let reply = self.wait_to_end(ended).await;
+        let is_timeout = reply == nothing(self.origin.resp);
+        let Some(request) = is_timeout.then(|| self.request_at_timeout()).flatten() else {
+            return reply;
+        };
+        Box::pin(async move {
+            let last = Parked::new(
+                self.node.clone(),
+                self.origin.clone(),
+                request,
+                Instant::now(),
+            );
+            last.wait_to_end(None).await
+        })
+        .await
+    }
+
+    fn request_at_timeout(&self) -> Option<OwnedRequest> {
+        let request = self.request();
+        let convert = table::find(request.request()).ok()?.spec.at_timeout?;
+        Some(convert(request.request()))
+    }
+
     /// Returns the reply that a wait has ended with. Without one, the keys have moved or the node at which the client
     /// waited was lost, and it waits anew.
-    async fn finish(&self, mut ended: Option<Vec<u8>>) -> Vec<u8> {
+    async fn wait_to_end(&self, mut ended: Option<Vec<u8>>) -> Vec<u8> {
         loop {
             // A resent request that finds no data is only recorded, and waits under its next id.
             if let Some(reply) =

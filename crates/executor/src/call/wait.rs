@@ -22,13 +22,21 @@ pub struct Wait {
     pub(crate) keys: Range<usize>,
     pub(crate) repeated: Option<OwnedRequest>,
     pub(crate) anew_after: Option<Duration>,
-    denied_with_null: bool,
+    denial: Denial,
     /// The release of a key lock, if the request has not begun and waits for that instead of data.
     pub(crate) lock: Option<End>,
     /// The same for values that are on disk.
     pub(crate) missing: Option<Missing>,
     /// The same for working memory.
     pub(crate) shortage: Option<PoolExhausted>,
+}
+
+/// The reply where nobody can wait.
+#[derive(Debug)]
+enum Denial {
+    NullArray,
+    Null,
+    Error(&'static str),
 }
 
 impl Wait {
@@ -40,7 +48,7 @@ impl Wait {
             keys,
             repeated: None,
             anew_after: None,
-            denied_with_null: false,
+            denial: Denial::NullArray,
             lock: None,
             missing: None,
             shortage: None,
@@ -93,17 +101,25 @@ impl Wait {
     /// Makes the reply a null, and not a null array, where nobody can wait.
     pub fn denied_with_null(self) -> Self {
         Wait {
-            denied_with_null: true,
+            denial: Denial::Null,
+            ..self
+        }
+    }
+
+    /// Makes the reply this error where nobody can wait.
+    pub fn denied_with_error(self, line: &'static str) -> Self {
+        Wait {
+            denial: Denial::Error(line),
             ..self
         }
     }
 
     /// Writes the reply where nobody can wait: in transactions and scripts.
     pub(crate) fn deny(&self, reply: &mut ReplyWriter<'_>) {
-        if self.denied_with_null {
-            reply.null();
-        } else {
-            reply.null_array();
+        match self.denial {
+            Denial::NullArray => reply.null_array(),
+            Denial::Null => reply.null(),
+            Denial::Error(line) => reply.error(line),
         }
     }
 

@@ -16,7 +16,7 @@
 //! Flags and categories are added to those of the base. Every other method replaces what the base says.
 
 use coterie_config::Config;
-use coterie_protocol::Request;
+use coterie_protocol::{OwnedRequest, Request};
 
 use super::{
     Argument, Audit, Awaited, Categories, Channels, CommandSpec, Databases, Declares, Flags,
@@ -155,6 +155,12 @@ impl CommandSpec {
     /// Sets the function that returns what its reply waits for.
     pub const fn awaits(mut self, awaits: fn(Request<'_>) -> Awaited) -> Self {
         self.awaits = awaits;
+        self
+    }
+
+    /// Sets the function that returns the request which answers a blocked one at its timeout. The command must have one key.
+    pub const fn at_timeout(mut self, request: fn(Request<'_>) -> OwnedRequest) -> Self {
+        self.at_timeout = Some(request);
         self
     }
 

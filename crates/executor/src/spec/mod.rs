@@ -14,7 +14,7 @@ mod spread;
 use bitflags::bitflags;
 use coterie_config::Config;
 use coterie_lua::functions::FunctionFlags;
-use coterie_protocol::Request;
+use coterie_protocol::{OwnedRequest, Request};
 
 use crate::local::transaction::{ClientTransaction, Opening};
 use crate::node::Node;
@@ -331,6 +331,8 @@ pub struct CommandSpec {
     pub logs_denials: fn(&Config) -> bool,
     /// Function that returns what its reply waits for at any durability, if it writes and has [`Flags::TWO_PHASE`].
     pub awaits: fn(Request<'_>) -> Awaited,
+    /// Function that returns the request which answers a blocked one at its timeout, if that reply is no null array.
+    pub at_timeout: Option<fn(Request<'_>) -> OwnedRequest>,
     /// Whether it has to precede the later commands with keys of its transaction.
     pub precedes: Precedes,
     /// Arguments that are channels, for the permissions of users.
@@ -406,6 +408,7 @@ impl CommandSpec {
         audit: None,
         logs_denials: |_| true,
         awaits: |_| Awaited::Sync,
+        at_timeout: None,
         precedes: Precedes::Unsaid,
         channels: Channels::Unsaid,
         secrets: Secrets::Unsaid,
