@@ -2,6 +2,8 @@
 
 use coterie_executor::spec::CommandSpec;
 use coterie_executor::table::Registry;
+use coterie_protocol::Request;
+use coterie_store::Entry;
 
 use crate::{
     acl, bitmaps, client, cluster, command, config, connection, coterie, debug, dump, expiry,
@@ -85,12 +87,20 @@ static FAMILIES: &[&[CommandSpec]] = &[
     coterie_modules::vector_sets::COMMANDS,
 ];
 
+fn has_reply(request: Request<'_>, key: &[u8], entry: Option<&Entry>, now_ms: u64) -> bool {
+    #[cfg(feature = "time-series")]
+    if coterie_modules::series::blocking::is_read(request) {
+        return coterie_modules::series::blocking::has_reply(request, entry);
+    }
+    streams::has_reply(request, key, entry, now_ms)
+}
+
 /// Makes the commands known to the executor, unless they are already.
 pub fn register() {
     crate::module_values::register_types();
     Registry {
         families: FAMILIES,
-        stream_has_reply: streams::has_reply,
+        stream_has_reply: has_reply,
         lcs: strings::compare_replies,
         split_batch: items::split_batch,
     }

@@ -27,7 +27,7 @@ pub struct SplitBatch {
 pub struct Registry {
     /// Command tables of all families.
     pub families: &'static [&'static [CommandSpec]],
-    /// Returns whether a request that is blocked on a stream would get a reply, given a key, its entry and the time.
+    /// Returns whether a request that is blocked on a stream or a time series would get a reply, given a key, its entry and the time.
     pub stream_has_reply: fn(Request<'_>, &[u8], Option<&Entry>, u64) -> bool,
     /// Answers `LCS`, given the RESP3 replies to a `GET` of each key.
     pub lcs: Comparison,

@@ -55,6 +55,10 @@ impl Permissions {
             .ok_or_else(|| self.refuse(node, SOME_KEYS))
     }
 
+    pub fn is_unrestricted(&self) -> bool {
+        self.0.is_none()
+    }
+
     pub fn may_read(&self, key: &[u8]) -> bool {
         self.has_selector(|it| it.allows_key(key, READ))
     }

@@ -19,9 +19,28 @@ pub struct Aggregation {
     /// From the start of a bucket to the timestamp of its row.
     pub offset: u64,
     pub reports_empty: bool,
+    pub dialect: Dialect,
+}
+
+/// The version of Redis whose aggregates a command returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// `first` and `last` follow the order of the range. `EMPTY` reaches to the ends of the interval only with `twa`.
+    Redis8_8,
+    /// `first` and `last` follow the timestamps. `EMPTY` reaches to each end of the interval that has a sample beyond it.
+    Redis8_10,
 }
 
 impl Aggregation {
+    /// Exchanges `first` and `last` if a pass in this order meets the samples in reverse.
+    fn mirrored(&self, aggregator: Aggregator, order: Order) -> Aggregator {
+        match (self.dialect, order, aggregator) {
+            (Dialect::Redis8_10, Order::Descending, Aggregator::First) => Aggregator::Last,
+            (Dialect::Redis8_10, Order::Descending, Aggregator::Last) => Aggregator::First,
+            _ => aggregator,
+        }
+    }
+
     pub fn read<'a>(
         &'a self,
         view: View<'a>,
@@ -39,10 +58,10 @@ impl Aggregation {
             accumulators: self
                 .aggregators
                 .iter()
-                .copied()
-                .map(Accumulator::new)
+                .map(|it| Accumulator::new(self.mirrored(*it, order)))
                 .collect(),
-            is_weighted: self.aggregators.contains(&Aggregator::TimeWeighted),
+            uses_neighbours: self.aggregators.contains(&Aggregator::TimeWeighted)
+                || self.reports_empty && self.dialect == Dialect::Redis8_10,
             behind: None,
             ahead: Ahead::Unknown,
             empty_rows_left: EMPTY_VALUES_MAX / self.aggregators.len() as u64,
@@ -67,7 +86,7 @@ struct Pass<'a> {
     rows: RowWriter<'a>,
     accumulators: Vec<Accumulator>,
     /// Whether samples outside the interval matter.
-    is_weighted: bool,
+    uses_neighbours: bool,
     /// The latest sample that was not NaN.
     behind: Option<Sample>,
     ahead: Ahead,
@@ -76,7 +95,7 @@ struct Pass<'a> {
 
 impl Pass<'_> {
     fn run(&mut self) -> Outcome {
-        if self.is_weighted {
+        if self.uses_neighbours {
             self.behind = self.view.neighbour(self.interval, self.order.reversed())?;
         }
         let mut previous = None;
@@ -129,7 +148,7 @@ impl Pass<'_> {
 
     fn ahead(&mut self) -> Outcome<Option<Sample>> {
         let sample = match (self.ahead, self.scan.peek()?) {
-            _ if !self.is_weighted => None,
+            _ if !self.uses_neighbours => None,
             (Ahead::Known(sample), _) => sample,
             (_, Some(next)) if next.is_number() => Some(next),
             (_, Some(next)) => self
@@ -158,7 +177,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Reports the buckets between two that have samples. Only a time-weighted average reaches to the ends of the interval.
+    /// Reports the buckets between two that have samples, or between one and a neighbour outside the interval.
     fn fill_gap(&mut self, previous: Option<Interval>, next: Option<Interval>) -> Outcome {
         let (grid, order, ahead) = (self.aggregation.grid, self.order, self.ahead()?);
         let start = previous
@@ -192,8 +211,15 @@ impl Pass<'_> {
         bucket: Interval,
         ahead: Option<Sample>,
     ) -> f64 {
+        let (aggregation, order) = (self.aggregation, self.order);
         match (accumulator.state, self.behind.zip(ahead)) {
             (State::Count | State::Sum(_), _) => 0.0,
+            (State::First(_) | State::Last(_), _) if aggregation.dialect == Dialect::Redis8_10 => {
+                let is_last =
+                    aggregation.mirrored(accumulator.aggregator, order) == Aggregator::Last;
+                let earlier = order.arrange(self.behind, ahead).0;
+                earlier.filter(|_| is_last).map_or(f64::NAN, |it| it.value)
+            }
             (State::Last(value), _) => value,
             (State::Area(_), Some((behind, ahead))) => {
                 let (entry, exit) = self.edges(bucket);

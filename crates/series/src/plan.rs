@@ -1,7 +1,7 @@
 //! Finds the steps that set or delete samples. Only the leader does so, and it reads the sealed chunks that change.
 
 use coterie_types::chunks::Chunk;
-use coterie_types::command::{Host, Outcome};
+use coterie_types::command::{Host, Outcome, Resources};
 
 use crate::Series;
 use crate::chunk::{OpenChunk, SAMPLE_NANOSECONDS, Samples, interval_of};
@@ -103,7 +103,7 @@ impl Series {
     }
 
     /// Counts the samples of an interval, also the expired ones. It reads only the chunks at its ends.
-    pub(crate) fn count(&self, host: &dyn Host, interval: Interval) -> Outcome<u64> {
+    pub(crate) fn count(&self, host: &dyn Resources, interval: Interval) -> Outcome<u64> {
         let mut count = 0;
         for chunk in self.sealed.overlapping(interval.range()) {
             host.allow_work(DROP_NANOSECONDS)?;
@@ -142,7 +142,7 @@ fn covers(outer: Interval, inner: Interval) -> bool {
     outer.intersection(inner) == inner
 }
 
-fn read(host: &dyn Host, chunk: &Chunk) -> Outcome<Vec<Sample>> {
+fn read(host: &dyn Resources, chunk: &Chunk) -> Outcome<Vec<Sample>> {
     host.allow_work(chunk.count as usize * REWRITE_NANOSECONDS)?;
     host.load(&mut std::iter::once(chunk))?;
     let samples = Vec::from_iter(Samples::of(chunk));

@@ -6,11 +6,11 @@ use coterie_protocol::text::{parse_f64, parse_i64};
 use coterie_types::command::{Error, Outcome, Resources};
 
 use crate::Series;
-use crate::aggregation::Aggregation;
+use crate::aggregation::{Aggregation, Dialect};
 use crate::arguments::{self, after, is, position};
 use crate::rows::RowWriter;
 use crate::rule::Grid;
-use crate::sample::{Interval, Order, Sample};
+use crate::sample::{Interval, Order, Sample, TIME_MAX};
 use crate::scan::{Filter, View};
 
 const AGGREGATORS_MAX: usize = 16;
@@ -22,10 +22,22 @@ pub struct Range {
     filter: Filter,
     /// The most rows.
     pub count: u64,
-    aggregation: Option<Aggregation>,
+    pub(crate) aggregation: Option<Aggregation>,
 }
 
 impl Range {
+    /// Returns the range of the first samples from a time on.
+    pub(crate) fn since(time: u64, count: u64) -> Range {
+        Range {
+            interval: Interval::new(time, TIME_MAX),
+            order: Order::Ascending,
+            wants_latest: false,
+            filter: Filter::default(),
+            count,
+            aggregation: None,
+        }
+    }
+
     /// Reads two timestamps and the options behind them.
     pub fn parse(arguments: Request<'_>, order: Order) -> Outcome<Range> {
         let interval = arguments::interval(arguments)?;
@@ -118,13 +130,9 @@ fn count(arguments: Request<'_>) -> Outcome<u64> {
     }
 }
 
-/// Reads the two arguments that follow `AGGREGATION`.
-pub fn aggregators_and_grid(arguments: Request<'_>) -> Outcome<(Vec<Aggregator>, Grid)> {
-    let duration = arguments
-        .get(1)
-        .and_then(parse_i64)
-        .ok_or(error!("Couldn't parse AGGREGATION"))?;
-    let (list, mut aggregators) = (arguments.arg(0), Vec::new());
+/// Reads names that are separated by commas.
+pub fn aggregators(list: &[u8]) -> Outcome<Vec<Aggregator>> {
+    let mut aggregators = Vec::new();
     for name in list.split(|it| *it == b',') {
         if name.is_empty() && !list.is_empty() {
             return Err(error!("Empty aggregation type in list"));
@@ -134,6 +142,16 @@ pub fn aggregators_and_grid(arguments: Request<'_>) -> Outcome<(Vec<Aggregator>,
         }
         aggregators.push(Aggregator::named(name).ok_or(error!("Unknown aggregation type"))?);
     }
+    Ok(aggregators)
+}
+
+/// Reads the two arguments that follow `AGGREGATION`.
+pub fn aggregators_and_grid(arguments: Request<'_>) -> Outcome<(Vec<Aggregator>, Grid)> {
+    let duration = arguments
+        .get(1)
+        .and_then(parse_i64)
+        .ok_or(error!("Couldn't parse AGGREGATION"))?;
+    let aggregators = aggregators(arguments.arg(0))?;
     let grid = Grid::checked(duration.try_into().unwrap_or(0), 0);
     Ok((
         aggregators,
@@ -175,6 +193,7 @@ fn aggregation(arguments: Request<'_>) -> Outcome<Option<Aggregation>> {
         grid,
         offset,
         reports_empty,
+        dialect: Dialect::Redis8_8,
     }))
 }
 

@@ -51,15 +51,25 @@ pub fn samples(rows: &[u8]) -> impl Iterator<Item = Sample> {
     })
 }
 
-pub fn write_rows(rows: &[u8], width: usize, reply: &mut ReplyWriter<'_>) {
+/// Reads rows as their timestamps and values.
+pub fn decode(
+    rows: &[u8],
+    width: usize,
+) -> impl ExactSizeIterator<Item = (u64, impl Iterator<Item = f64>)> {
     let rows = rows.as_chunks().0.chunks_exact(1 + width);
+    rows.map(|row| {
+        let values = row[1..].iter().copied().map(f64::from_le_bytes);
+        (u64::from_le_bytes(row[0]), values)
+    })
+}
+
+pub fn write_rows(rows: &[u8], width: usize, reply: &mut ReplyWriter<'_>) {
+    let rows = decode(rows, width);
     reply.array(rows.len());
-    for row in rows {
-        reply.array(row.len());
-        reply.integer(i64::from_le_bytes(row[0]));
-        row[1..]
-            .iter()
-            .for_each(|it| write_value(f64::from_le_bytes(*it), reply));
+    for (time, values) in rows {
+        reply.array(1 + width);
+        reply.integer(time.cast_signed());
+        values.for_each(|it| write_value(it, reply));
     }
 }
 
@@ -73,7 +83,7 @@ pub fn write_sample(sample: Option<Sample>, reply: &mut ReplyWriter<'_>) {
 }
 
 /// In RESP2 it is a simple string, in scientific notation below 1 and where zeros would fill more than 16 digits.
-fn write_value(value: f64, reply: &mut ReplyWriter<'_>) {
+pub fn write_value(value: f64, reply: &mut ReplyWriter<'_>) {
     if reply.version() != RespVersion::Resp2 {
         return reply.double_in(DoubleFormat::Shortest, value);
     }

@@ -75,6 +75,31 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
 }
 
 #[test]
+fn joined_and_blocked_reads_load_their_chunks() {
+    let server = tiered();
+    let (client, reader) = (&mut server.connect(), &mut server.connect());
+    fill(client, "s");
+    fill(client, "t");
+    let joined = client.run("TS.NRANGE 2 s t - +");
+    assert_eq!(joined.items().len(), SAMPLES);
+    spill(client);
+    assert_eq!(client.run("TS.NRANGE 2 s t - +"), joined);
+
+    // It begins within a chunk, which it needs to tell whether enough samples follow.
+    let wanted = client.run("TS.READ s 5").items().len() + 2;
+    let line = format!("TS.READ s 5 BLOCK 0 {wanted}\r\n");
+    reader.send(line.as_bytes()).unwrap();
+    wait_until("the reader waits", || client.info("clients_in_queues") == 1);
+    let before = reads(client);
+    run(
+        client,
+        "DEBUG SPILL|TS.ADD s 9000 1|DEBUG SPILL|TS.ADD s 9001 1",
+    );
+    assert_eq!(reader.read().items().len(), wanted);
+    assert!(reads(client) > before);
+}
+
+#[test]
 fn series_outgrow_the_memory_limit() {
     let server = Server::start(options().flag("disk-tier", "yes").flag("maxmemory", "32mb"));
     let client = &mut server.connect();

@@ -1,6 +1,6 @@
-//! Time series beyond one key: compaction rules across partitions, and queries by label.
+//! Time series beyond one key: compaction rules across partitions, queries by label, and reads that wait.
 
-use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
+use coterie_harness::{Cluster, Connection, Link, Protocol, Server, Setup, wait_until};
 
 use super::{flat, options, refuses, run};
 
@@ -101,6 +101,131 @@ fn check(client: &mut Connection) {
         "TS.MRANGE 0 0 FILTER room=hall GROUPBY room REDUCE sum",
         "room=hall 0 23",
     );
+    expect(
+        client,
+        "TS.MRANGE 5 5 EXCLUDEEMPTY FILTER room=(hall,attic)",
+        "other 5 5",
+    );
+    expect(client, "TS.QUERYLABELS LABELS", "kind room");
+    expect(
+        client,
+        "TS.QUERYLABELS VALUES kind FILTER room=hall",
+        "max raw sum",
+    );
+    expect(
+        client,
+        "TS.NRANGE 3 totals peaks other - 10",
+        "0 13 10 NaN 5 NaN NaN 5 10 5 NaN NaN",
+    );
+    expect(
+        client,
+        "TS.NREVRANGE 2 totals peaks - + LATEST COUNT 1",
+        "400 2 2",
+    );
+    expect(client, "TS.READ totals 10 MAX_COUNT 2", "10 5 20 7");
+}
+
+/// Ends a blocked `TS.READ` in each way. `queued` counts the clients in the queues of all nodes.
+fn wait_for_samples(connect: impl Fn() -> Connection, queued: impl Fn() -> u64) {
+    let (reader, second, writer) = (&mut connect(), &mut connect(), &mut connect());
+    let block = |client: &mut Connection, line: &str, others: u64| {
+        wait_until("earlier readers have left", || queued() == others);
+        client.send(format!("{line}\r\n").as_bytes()).unwrap();
+        wait_until("the reader waits", || queued() == others + 1);
+    };
+    block(reader, "TS.READ feed $ BLOCK 0 1", 0);
+    run(writer, &["TS.CREATE feed", "TS.ADD feed 1 1"]);
+    assert_eq!(flat(&reader.read()), "1 1");
+
+    // The first reader doesn't hold up the second, and its `$` stays where it was.
+    block(reader, "TS.READ feed $ BLOCK 0 2 MAX_COUNT 2", 0);
+    block(second, "TS.READ feed + BLOCK 0 2", 1);
+    run(writer, &["TS.ADD feed 2 2"]);
+    assert_eq!(flat(&second.read()), "1 1 2 2");
+    run(writer, &["TS.MADD feed 3 3 feed 4 4"]);
+    assert_eq!(flat(&reader.read()), "2 2 3 3");
+
+    expect(reader, "TS.READ feed + BLOCK 10 5", "4 4");
+    assert_eq!(reader.run("TS.READ feed $ BLOCK 10 1").kind(), "array");
+    let id = reader.run("CLIENT ID").text();
+    block(reader, "TS.READ feed $ BLOCK 0 2", 0);
+    run(writer, &["TS.ADD feed 5 5"]);
+    wait_until("the reader is unblocked", || {
+        writer.run(&format!("CLIENT UNBLOCK {id}")).integer() == Some(1)
+    });
+    assert_eq!(flat(&reader.read()), "5 5");
+
+    run(
+        writer,
+        &[
+            "TS.CREATE digest",
+            "TS.CREATERULE feed digest AGGREGATION sum 10",
+        ],
+    );
+    block(reader, "TS.READ digest - BLOCK 0 1", 0);
+    run(writer, &["TS.ADD feed 10 6", "TS.ADD feed 20 7"]);
+    assert_eq!(flat(&reader.read()), "10 6");
+
+    run(
+        reader,
+        &[
+            "MULTI",
+            "TS.READ feed + BLOCK 0 1",
+            "TS.READ digest $ BLOCK 0 1",
+        ],
+    );
+    let replies = flat(&reader.run("EXEC"));
+    assert!(
+        replies.starts_with("20 7 -TSDB: blocking TS.READ"),
+        "{replies}"
+    );
+    refuses(
+        reader,
+        r#"EVAL "return redis.call('TS.READ', KEYS[1], '$', 'BLOCK', 0, 1)" 1 feed"#,
+        "not allowed inside",
+    );
+
+    for (key, end) in [("digest", "DEL digest"), ("feed", "PEXPIRE feed 20")] {
+        block(reader, &format!("TS.READ {key} $ BLOCK 0 1"), 0);
+        run(writer, &[end]);
+        let reply = reader.read();
+        assert_eq!((reply.kind(), reply.items().len()), ("array", 0), "{end}");
+    }
+}
+
+#[test]
+fn reads_wait_for_samples_and_have_the_forms_of_both_protocols() {
+    let server = Server::start(options());
+    wait_for_samples(
+        || server.connect(),
+        || server.connect().info("clients_in_queues"),
+    );
+    run(
+        &mut server.connect(),
+        &["TS.ADD a 1 2.5 LABELS l v", "TS.CREATE b", "SET text x"],
+    );
+    for (protocol, value, nan, set) in [
+        (Protocol::Resp2, "+2.5", "+NaN", '*'),
+        (Protocol::Resp3, ",2.5", ",nan", '~'),
+    ] {
+        let client = &mut server.connect_as(protocol);
+        for (line, expected) in [
+            ("TS.NRANGE 2 a b - +", format!("*1 *2 :1 *2 {value} {nan} ")),
+            ("TS.READ a -", format!("*1 *2 :1 {value} ")),
+            ("TS.READ b - BLOCK 1 1", "*0 ".to_owned()),
+            ("TS.QUERYLABELS VALUES l", format!("{set}1 $1 v ")),
+        ] {
+            let (_, bytes) = client
+                .try_call_raw(&Vec::from_iter(line.split(' ')))
+                .unwrap();
+            assert_eq!(
+                String::from_utf8_lossy(&bytes).replace("\r\n", " "),
+                expected
+            );
+        }
+        refuses(client, "TS.READ text $ BLOCK 0 1", "-WRONGTYPE");
+        refuses(client, "TS.NRANGE 2 a text - +", "-ERR WRONGTYPE");
+    }
 }
 
 #[test]
@@ -116,7 +241,13 @@ fn rules_and_labels_on_one_node_and_after_a_restart() {
 
 fn through_each_node_and_a_failover(setup: Setup) {
     let mut cluster = Cluster::start(setup);
+    let queued = || -> u64 {
+        (0..3)
+            .map(|it| cluster.client(it).info("clients_in_queues"))
+            .sum()
+    };
     for node in 0..3 {
+        wait_for_samples(|| cluster.client(node), queued);
         run(
             &mut cluster.client(node),
             &["DEL input totals peaks other runs"],
@@ -418,4 +549,13 @@ fn a_user_gets_samples_only_if_all_matching_keys_are_readable() {
     expect(client, "TS.MGET FILTER kind=raw", "raw");
     refuses(client, "TS.MGET FILTER room=hall", "NOPERM");
     refuses(client, "TS.MRANGE - + FILTER room=hall", "NOPERM");
+    refuses(client, "TS.NRANGE 2 raw sums - +", "NOPERM");
+    refuses(client, "TS.READ sums -", "NOPERM");
+    expect(client, "TS.QUERYLABELS VALUES kind", "raw");
+    expect(
+        client,
+        "TS.QUERYLABELS VALUES room FILTER kind=(raw,sum,max)",
+        "hall",
+    );
+    expect(client, "TS.QUERYLABELS LABELS FILTER room=attic", "");
 }

@@ -89,10 +89,10 @@ impl Absence {
     }
 }
 
-/// Has the clients that wait for a stream served when it expires, since its groups end with it.
+/// Has the clients that wait for a stream or a time series served when it expires, since that can end their wait.
 pub fn expect_expiry(node: &Node, database: DatabaseId, key: &[u8], entry: Option<&Entry>) {
-    let stream = entry.filter(|it| it.kind() == Kind::Stream);
-    if let Some(at_ms) = stream.and_then(Entry::expire_at) {
+    let read = entry.filter(|it| it.kind() == Kind::Stream || it.module_tag().is_some());
+    if let Some(at_ms) = read.and_then(Entry::expire_at) {
         (node.engine.waited_keys()).expect_expiry(database, key, at_ms);
     }
 }

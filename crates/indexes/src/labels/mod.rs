@@ -1,4 +1,4 @@
-//! `TS.MRANGE`, `TS.MREVRANGE`, `TS.MGET` and `TS.QUERYINDEX`: queries of time series, on an index of their labels.
+//! `TS.MRANGE`, `TS.MREVRANGE`, `TS.MGET`, `TS.QUERYINDEX` and `TS.QUERYLABELS`: queries of time series, on an index of their labels.
 
 mod question;
 mod tags;
@@ -12,6 +12,7 @@ use coterie_executor::node::Node;
 use coterie_executor::reply::limit;
 use coterie_executor::routing::whole_replica::WholeReplica;
 use coterie_executor::{CommandError, Control, Deferred};
+use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, OwnedRequest, RespVersion};
 use coterie_search::Index;
 use coterie_series::query::{Kind, Query};
@@ -44,13 +45,21 @@ pub(crate) fn index_of(node: &Node, database: DatabaseId) -> Arc<LiveIndex> {
 
 pub fn query(call: &mut Control<'_, '_>, kind: Kind) -> Result<Deferred, CommandError> {
     let query = Query::parse(kind, call.request).map_err(|it| refusal(it, call.request))?;
+    if kind == Kind::Labels {
+        call.node.require(Capability::NewerRedis)?;
+    }
     let (node, origin) = (call.node.clone(), call.session.origin.clone());
-    let (index, mut round) = (index_of(&node, origin.database), Round::first(&query));
+    let (index, permissions) = (index_of(&node, origin.database), Permissions::of(call));
+    // Only this node knows the user, so it needs the key of every series if that may read only some.
+    let mut round = match kind == Kind::Labels && permissions.is_unrestricted() {
+        true => Round::DistinctRows,
+        false => Round::first(&query),
+    };
     let asked = Asked {
         kind,
         query,
         request: call.request.into(),
-        permissions: Permissions::of(call),
+        permissions,
         resp: origin.resp,
     };
     let config = node.config.load_full();
@@ -103,12 +112,14 @@ impl Asked {
     }
 
     fn reply(&self, node: &Node, answers: Answers, limit: usize) -> Result<Vec<u8>, CommandError> {
-        let (found, mut memory) = (answers.series, reservation(node));
-        // As with `KEYS`, any user may learn the names.
-        if !matches!(self.kind, Kind::Keys)
-            && !found.iter().all(|it| self.permissions.may_read(&it.0))
-        {
-            return Err(self.permissions.refuse(node, SOME_KEYS));
+        let (mut found, mut memory) = (answers.series, reservation(node));
+        let is_readable = |it: &Keyed| self.permissions.may_read(&it.0);
+        match self.kind {
+            // As with `KEYS`, any user may learn the names.
+            Kind::Keys => {}
+            Kind::Labels => found.retain(is_readable),
+            _ if found.iter().all(is_readable) => {}
+            _ => return Err(self.permissions.refuse(node, SOME_KEYS)),
         }
         let (rows, mut written) = (Vec::from_iter(found.into_iter().map(|it| it.1)), Ok(()));
         let reply = build_reply(node, (self.resp, limit), |it| {

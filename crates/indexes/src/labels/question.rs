@@ -1,7 +1,7 @@
 //! Answers a query by labels for the series of this node.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use coterie_base::working_memory::Reservation;
@@ -16,6 +16,7 @@ use coterie_series::query::{Kind, Query};
 use coterie_types::chunks::Chunk;
 use coterie_types::command::{Error, Outcome, Resources};
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::tags;
 use crate::load::Loader;
@@ -26,7 +27,13 @@ use crate::reservation;
 
 /// The first word of the question. Its kind and round follow in one word, and then the client's request.
 pub const QUESTION: &[u8] = b"series";
-const KINDS: [Kind; 4] = [Kind::Range, Kind::ReverseRange, Kind::Get, Kind::Keys];
+const KINDS: [Kind; 5] = [
+    Kind::Range,
+    Kind::ReverseRange,
+    Kind::Get,
+    Kind::Keys,
+    Kind::Labels,
+];
 /// The work that a thread with other clients takes on, in nanoseconds.
 const BRIEF_NS: usize = 1_000_000;
 
@@ -43,6 +50,8 @@ pub enum Round {
     Heads(Vec<Vec<u8>>),
     /// The results of the matching series, given those heads.
     Rows(BTreeMap<Vec<u8>, Vec<u8>>),
+    /// The results of the matching series, without those that an earlier series has had.
+    DistinctRows,
 }
 
 impl Round {
@@ -58,7 +67,7 @@ impl Round {
         *self = match self {
             Round::Sources => Round::Heads(found.drain(..).map(|it| it.1).collect()),
             Round::Heads(_) => Round::Rows(found.drain(..).collect()),
-            Round::Rows(_) => return false,
+            Round::Rows(_) | Round::DistinctRows => return false,
         };
         true
     }
@@ -124,7 +133,7 @@ impl SeriesQuestion {
         };
         let mut memory = reservation(node);
         memory.try_grow(keys.len() * size_of::<Keyed>())?;
-        let mut found = Vec::with_capacity(keys.len());
+        let (mut found, mut seen) = (Vec::with_capacity(keys.len()), HashSet::new());
         for key in keys {
             loader.pace.check()?;
             let value = loader.module_value(data, key)?;
@@ -139,6 +148,7 @@ impl SeriesQuestion {
             if let Some(mut bytes) = self
                 .read(key, series, &budget)
                 .map_err(|it| budget.explain(it))?
+                && (!matches!(self.round, Round::DistinctRows) || seen.insert(xxh3_128(&bytes)))
             {
                 bytes.shrink_to_fit();
                 budget.memory.get_mut().resize(0);
@@ -167,6 +177,7 @@ impl SeriesQuestion {
             Round::Heads(_) => Ok(Some(value.encoded_head())),
             _ if !self.query.matches(series) => Ok(None),
             Round::Sources => Ok(source.map(Vec::from)),
+            Round::DistinctRows => self.query.row(key, series, None, budget).map(Some),
             Round::Rows(heads) => {
                 let source = source.and_then(|it| value.data_type().decode(heads.get(it)?).ok());
                 self.query

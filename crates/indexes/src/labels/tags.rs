@@ -21,7 +21,7 @@ fn tag(name: &[u8], value: &[u8]) -> String {
     format!("t{:x}", xxh3_64_with_seed(value, xxh3_64(name)))
 }
 
-/// Returns the search for all series that have one of some values in each of some labels.
+/// Returns the search for all series that have one of some values in each of some labels, of which there may be none.
 pub fn search<'q>(
     definition: &Arc<Definition>,
     required: impl Iterator<Item = (&'q [u8], &'q [Vec<u8>])>,
@@ -32,7 +32,8 @@ pub fn search<'q>(
         format!("@{FIELD}:{{none{tags}}} ")
     }));
     let limit = ALL.to_string();
-    let words = [&text, "NOCONTENT", "LIMIT", "0", &limit].map(str::as_bytes);
+    let text = if text.is_empty() { "*" } else { text.as_str() };
+    let words = [text, "NOCONTENT", "LIMIT", "0", &limit].map(str::as_bytes);
     let settings = Settings {
         dialect: 2,
         max_results: ALL,

@@ -1,6 +1,8 @@
 //! The syntax of the time series commands, for `COMMAND DOCS`.
 
-use coterie_executor::spec::{Argument, KEY, block, double, integer, key, one_of, string, word};
+use coterie_executor::spec::{
+    Argument, KEY, KEYS, block, double, integer, key, one_of, string, word,
+};
 
 const SOURCE: Argument = key("source");
 const DESTINATION: Argument = key("destination").of_key_spec(1);
@@ -51,26 +53,21 @@ const BY_VALUE: Argument = block("values", &[double("min"), double("max")])
     .after("FILTER_BY_VALUE")
     .optional();
 const COUNT: Argument = integer("count").after("COUNT").optional();
-const AGGREGATION: Argument = block(
-    "aggregation",
+const ALIGN: Argument = string("alignment").after("ALIGN").optional();
+const LIST: Argument = string("aggregators").after("AGGREGATION");
+const POSITION: Argument = one_of(
+    "position",
     &[
-        string("alignment").after("ALIGN").optional(),
-        string("aggregators").after("AGGREGATION"),
-        DURATION,
-        one_of(
-            "position",
-            &[
-                word("start", "START"),
-                word("mid", "MID"),
-                word("end", "END"),
-            ],
-        )
-        .after("BUCKETTIMESTAMP")
-        .optional(),
-        word("empty", "EMPTY").optional(),
+        word("start", "START"),
+        word("mid", "MID"),
+        word("end", "END"),
     ],
 )
+.after("BUCKETTIMESTAMP")
 .optional();
+const EMPTY: Argument = word("empty", "EMPTY").optional();
+const AGGREGATION: Argument =
+    block("aggregation", &[ALIGN, LIST, DURATION, POSITION, EMPTY]).optional();
 /// The first three are no reducers.
 const AGGREGATORS: &[Argument] = &[
     word("first", "FIRST"),
@@ -155,8 +152,41 @@ pub const MRANGE: &[Argument] = &[
     SHOWN,
     COUNT,
     AGGREGATION,
+    word("excludeempty", "EXCLUDEEMPTY")
+        .optional()
+        .since("8.10.0"),
     FILTER,
     GROUPING,
 ];
+pub const NRANGE: &[Argument] = &[
+    integer("numkeys"),
+    KEYS,
+    FROM,
+    TO,
+    LATEST,
+    BY_TIME,
+    BY_VALUE,
+    COUNT,
+    block(
+        "aggregation",
+        &[ALIGN, LIST.multiple(), DURATION, POSITION, EMPTY],
+    )
+    .optional(),
+];
 pub const QUERYINDEX: &[Argument] = &[MATCHERS];
+pub const QUERYLABELS: &[Argument] = &[
+    one_of(
+        "subject",
+        &[word("labels", "LABELS"), string("label").after("VALUES")],
+    ),
+    MATCHERS.after("FILTER").optional(),
+];
 pub const RANGE: &[Argument] = &[KEY, FROM, TO, LATEST, BY_TIME, BY_VALUE, COUNT, AGGREGATION];
+pub const READ: &[Argument] = &[
+    KEY,
+    TIMESTAMP,
+    block("block", &[integer("milliseconds"), integer("min-count")])
+        .after("BLOCK")
+        .optional(),
+    integer("max-count").after("MAX_COUNT").optional(),
+];

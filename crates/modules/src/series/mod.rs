@@ -1,9 +1,11 @@
 //! Command table of time series.
 
 mod arguments;
+pub mod blocking;
 
 use coterie_executor::spec::{
-    Categories, CommandSpec, Flags, Handler, KeyFlags, KeySpec, Locks, Parts, command,
+    Categories, CommandSpec, Flags, Handler, KeyFlags, KeySpec, Keys, Locks, Parts, Positions,
+    command,
 };
 use coterie_indexes::labels;
 use coterie_series::query::Kind;
@@ -36,6 +38,15 @@ const LINK: CommandSpec = SERIES
         KeySpec::at(KeyFlags::UPDATES, 2),
     ])
     .complexity(PER_RULE);
+
+/// A command that joins the ranges of several series.
+const JOIN: CommandSpec = SERIES
+    .flags(&[Flags::READONLY])
+    .key_specs(&[KeySpec::counted(KeyFlags::READS, 1)])
+    .positions(Keys::Found(|request| Positions::counted(request, 1)))
+    .since("8.10.0")
+    .complexity("O(N + K * R) for N samples concerned, K keys and R rows")
+    .arguments(arguments::NRANGE);
 
 pub static COMMANDS: &[CommandSpec] = &[
     command("ts.add", -4, SERIES)
@@ -136,6 +147,12 @@ pub static COMMANDS: &[CommandSpec] = &[
         .locks(Locks::All)
         .complexity(PER_SAMPLE)
         .arguments(arguments::MRANGE),
+    command("ts.nrange", -5, JOIN)
+        .handler(Handler::Data(|call| run_on_keys(call, commands::nrange)))
+        .summary("Returns a range of several time series, with one row for each timestamp."),
+    command("ts.nrevrange", -5, JOIN)
+        .handler(Handler::Data(|call| run_on_keys(call, commands::nrevrange)))
+        .summary("Returns a range of several time series, with one row for each timestamp, newest first."),
     command("ts.queryindex", -2, SERIES)
         .handler(Handler::Deferred(|call| labels::query(call, Kind::Keys)))
         .summary("Returns the keys of the time series whose labels match.")
@@ -143,6 +160,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .locks(Locks::All)
         .complexity(PER_SERIES)
         .arguments(arguments::QUERYINDEX),
+    command("ts.querylabels", -2, SERIES)
+        .handler(Handler::Deferred(|call| labels::query(call, Kind::Labels)))
+        .summary("Returns the labels of time series, or the values of one label.")
+        .flags(&[Flags::READONLY])
+        .locks(Locks::All)
+        .since("8.10.0")
+        .complexity("O(N), N being the number of series with a required label, or of all series")
+        .arguments(arguments::QUERYLABELS),
     command("ts.range", -4, SERIES)
         .handler(Handler::Data(|call| run(call, commands::range)))
         .summary("Returns or aggregates the samples between two timestamps.")
@@ -150,6 +175,15 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .complexity(PER_SAMPLE)
         .arguments(arguments::RANGE),
+    command("ts.read", -3, SERIES)
+        .handler(Handler::Data(blocking::read))
+        .summary("Returns the samples from a timestamp on; can wait for new ones.")
+        .flags(&[Flags::READONLY, Flags::BLOCKING])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .at_timeout(commands::Tail::without_block)
+        .since("8.10.0")
+        .complexity(PER_SAMPLE)
+        .arguments(arguments::READ),
     command("ts.revrange", -4, SERIES)
         .handler(Handler::Data(|call| run(call, commands::revrange)))
         .summary("Returns or aggregates the samples between two timestamps, newest first.")

@@ -1,8 +1,10 @@
 //! The commands that name their keys. Those that select series by label are in [`query`](crate::query).
 
 mod create;
+mod join;
 mod read;
 mod rules;
+mod tail;
 mod write;
 
 use coterie_types::command::{Call, Error, Outcome};
@@ -11,9 +13,11 @@ use crate::Series;
 use crate::batch::MISSING;
 
 pub use create::{alter, create};
+pub use join::{nrange, nrevrange};
 pub use read::{get, info, range, revrange};
 pub(crate) use rules::prepare_rename;
 pub use rules::{createrule, deleterule};
+pub use tail::{Tail, Unanswered, read};
 pub use write::{add, decrby, del, incrby, madd};
 
 const WRONG_TYPE: Error =

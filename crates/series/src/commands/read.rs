@@ -19,8 +19,7 @@ use crate::{Series, compaction};
 /// The time to describe a chunk.
 const CHUNK_NANOSECONDS: usize = 300;
 
-fn latest(call: &mut Call<'_, '_>, series: &Series) -> Outcome<Option<Sample>> {
-    let key = call.request.arg(1);
+fn latest(call: &mut Call<'_, '_>, key: &[u8], series: &Series) -> Outcome<Option<Sample>> {
     let source = compaction::source_of(&mut Batch::of(call), key, series)?;
     Ok(compaction::latest(key, series, source.as_deref()))
 }
@@ -34,9 +33,10 @@ fn with_option<'a>(call: &Call<'a, '_>) -> Outcome<(&'a Series, Option<&'a [u8]>
 }
 
 pub fn get(call: &mut Call<'_, '_>) -> Outcome {
+    let key = call.request.arg(1);
     let sample = match with_option(call)? {
         (series, None) => series.last,
-        (series, Some(word)) if is(word, "LATEST") => latest(call, series)?.or(series.last),
+        (series, Some(word)) if is(word, "LATEST") => latest(call, key, series)?.or(series.last),
         _ => return Err(error!("wrong 3rd argument")),
     };
     write_sample(sample, call.reply);
@@ -52,17 +52,28 @@ pub fn revrange(call: &mut Call<'_, '_>) -> Outcome {
 }
 
 fn read_range(call: &mut Call<'_, '_>, order: Order) -> Outcome {
-    let series = existing(call, call.request.arg(1))?;
+    let key = call.request.arg(1);
+    let series = existing(call, key)?;
     let range = Range::parse(call.request.skip(2), order)?;
+    let rows = rows_of(call, key, series, &range)?;
+    write_rows(&rows, range.width(), call.reply);
+    Ok(())
+}
+
+pub(super) fn rows_of(
+    call: &mut Call<'_, '_>,
+    key: &[u8],
+    series: &Series,
+    range: &Range,
+) -> Outcome<Vec<u8>> {
     let latest = if range.needs_latest(series) {
-        latest(call, series)?
+        latest(call, key, series)?
     } else {
         None
     };
     let mut rows = Vec::new();
     range.read(series, latest, call.host, &mut rows)?;
-    write_rows(&rows, range.width(), call.reply);
-    Ok(())
+    Ok(rows)
 }
 
 pub fn info(call: &mut Call<'_, '_>) -> Outcome {

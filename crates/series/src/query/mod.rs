@@ -25,6 +25,8 @@ pub enum Kind {
     Get,
     /// `TS.QUERYINDEX`
     Keys,
+    /// `TS.QUERYLABELS`
+    Labels,
 }
 
 pub struct Query {
@@ -42,8 +44,18 @@ enum Shown {
 
 enum Output {
     Keys,
+    LabelNames,
+    LabelValues(Vec<u8>),
     Last { wants_latest: bool },
-    Range(Range, Option<Grouping>),
+    Range(Range, Listing),
+}
+
+/// The entries of the reply to a range.
+enum Listing {
+    Series,
+    /// `EXCLUDEEMPTY`
+    SeriesWithSamples,
+    Groups(Grouping),
 }
 
 struct Grouping {
@@ -70,8 +82,8 @@ impl<'a> Row<'a> {
 }
 
 impl Query {
-    /// Returns each label that a match must have, with the distinct values of which it must have one. There is at least one
-    /// such label, but it may have no values.
+    /// Returns each label that a match must have, with the distinct values of which it must have one. It may have no values.
+    /// Only `TS.QUERYLABELS` can be without such a label.
     pub fn required(&self) -> impl Iterator<Item = (&[u8], &[Vec<u8>])> {
         self.matchers.iter().filter_map(Matcher::required)
     }
@@ -82,7 +94,7 @@ impl Query {
 
     pub fn is_latest(&self) -> bool {
         match &self.output {
-            Output::Keys => false,
+            Output::Keys | Output::LabelNames | Output::LabelValues(_) => false,
             Output::Last { wants_latest } => *wants_latest,
             Output::Range(range, _) => range.wants_latest,
         }
@@ -91,13 +103,14 @@ impl Query {
     /// Returns the key whose head [`Query::row`] needs for `LATEST`.
     pub fn latest_source<'s>(&self, series: &'s Series) -> Option<&'s [u8]> {
         series.source.as_deref().filter(|_| match &self.output {
-            Output::Keys => false,
+            Output::Keys | Output::LabelNames | Output::LabelValues(_) => false,
             Output::Last { wants_latest } => *wants_latest,
             Output::Range(range, _) => range.needs_latest(series),
         })
     }
 
-    /// Encodes the result of one series.
+    /// Encodes the result of one series. For `TS.QUERYLABELS`, that is a list of strings without the key, so that equal results
+    /// need not be sent twice.
     pub fn row(
         &self,
         key: &[u8],
@@ -107,18 +120,33 @@ impl Query {
     ) -> Outcome<Vec<u8>> {
         let latest = compaction::latest(key, series, self.latest_source(series).and(source));
         let mut out = Vec::new();
-        out.put_bytes(key);
-        match (&self.shown, &self.output) {
-            (Shown::All | Shown::Selected(_), _) | (_, Output::Range(_, Some(_))) => {
-                series.labels.encode(&mut out)
-            }
-            _ => Labels::default().encode(&mut out),
-        }
         match &self.output {
-            Output::Keys => {}
-            Output::Last { .. } => latest.or(series.last).encode(&mut out),
-            Output::Range(range, _) => range.read(series, latest, host, &mut out)?,
+            Output::Keys => self.begin_row(key, series, &mut out),
+            Output::LabelNames => series.labels().for_each(|it| out.put_bytes(it.0)),
+            Output::LabelValues(name) => {
+                let labels = series.labels().filter(|it| it.0 == name.as_slice());
+                labels.for_each(|it| out.put_bytes(it.1));
+            }
+            Output::Last { .. } => {
+                self.begin_row(key, series, &mut out);
+                latest.or(series.last).encode(&mut out);
+            }
+            Output::Range(range, _) => {
+                self.begin_row(key, series, &mut out);
+                range.read(series, latest, host, &mut out)?;
+            }
         }
         Ok(out)
+    }
+
+    /// Encodes all of a [`Row`] but its samples.
+    fn begin_row(&self, key: &[u8], series: &Series, out: &mut Vec<u8>) {
+        out.put_bytes(key);
+        match (&self.shown, &self.output) {
+            (Shown::All | Shown::Selected(_), _) | (_, Output::Range(_, Listing::Groups(_))) => {
+                series.labels.encode(out)
+            }
+            _ => Labels::default().encode(out),
+        }
     }
 }

@@ -4,15 +4,16 @@ use coterie_base::compaction::Aggregator;
 use coterie_protocol::Request;
 use coterie_types::command::{Error, Outcome};
 
-use super::{Grouping, Kind, Matcher, Output, Query, Shown};
+use super::{Grouping, Kind, Listing, Matcher, Output, Query, Shown};
 use crate::arguments::{after, is, position};
 use crate::range::Range;
 use crate::sample::Order;
 
 /// The words that end the list of `SELECTED_LABELS`.
-const AFTER_LABELS: [&str; 7] = [
+const AFTER_LABELS: [&str; 8] = [
     "AGGREGATION",
     "COUNT",
+    "EXCLUDEEMPTY",
     "FILTER",
     "FILTER_BY_TS",
     "FILTER_BY_VALUE",
@@ -44,8 +45,35 @@ impl Query {
                 shown: Shown::None,
                 output: Output::Keys,
             }),
+            Kind::Labels => labels(arguments),
         }
     }
+}
+
+fn labels(arguments: Request<'_>) -> Outcome<Query> {
+    let (output, rest) = match arguments.get(0).ok_or(Error::Arity)? {
+        word if is(word, "LABELS") => (Output::LabelNames, arguments.skip(1)),
+        word if is(word, "VALUES") => {
+            let name = arguments.get(1).ok_or(Error::Arity)?;
+            (Output::LabelValues(name.into()), arguments.skip(2))
+        }
+        _ => return Err(error!("unknown subtype, must be one of LABELS|VALUES")),
+    };
+    let matchers = match rest.get(0) {
+        None => Vec::new(),
+        Some(word) if !is(word, "FILTER") => {
+            return Err(error!("unknown argument, expected FILTER"));
+        }
+        Some(_) if rest.len() == 1 => {
+            return Err(error!("FILTER given with no filter expressions"));
+        }
+        Some(_) => matchers(rest.skip(1).iter())?,
+    };
+    Ok(Query {
+        matchers,
+        shown: Shown::None,
+        output,
+    })
 }
 
 fn range(arguments: Request<'_>, order: Order) -> Outcome<Query> {
@@ -61,8 +89,19 @@ fn range(arguments: Request<'_>, order: Order) -> Outcome<Query> {
         Some(0) => return Err(error!("missing labels for filter argument")),
         Some(count) => matchers(arguments.skip(start).iter().take(count))?,
     };
-    let grouping = after(arguments, "GROUPBY").map(grouping).transpose()?;
-    if grouping.is_some() && range.width() > 1 {
+    let listing = match (
+        position(arguments, "GROUPBY"),
+        position(arguments, "EXCLUDEEMPTY"),
+    ) {
+        (None, None) => Listing::Series,
+        (None, Some(_)) => Listing::SeriesWithSamples,
+        // The word may also be the label to group by.
+        (Some(at), Some(word)) if word != at + 1 => {
+            return Err(error!("EXCLUDEEMPTY is not allowed with GROUPBY"));
+        }
+        (Some(at), _) => Listing::Groups(grouping(arguments.skip(at + 1))?),
+    };
+    if matches!(listing, Listing::Groups(_)) && range.width() > 1 {
         return Err(error!(
             "GROUPBY is not allowed when multiple aggregators are specified"
         ));
@@ -70,7 +109,7 @@ fn range(arguments: Request<'_>, order: Order) -> Outcome<Query> {
     Ok(Query {
         matchers,
         shown,
-        output: Output::Range(range, grouping),
+        output: Output::Range(range, listing),
     })
 }
 

@@ -1,14 +1,14 @@
 //! Orders and groups the rows of a query, and writes them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coterie_base::working_memory::Reservation;
 use coterie_protocol::{ReplyWriter, RespVersion};
 use coterie_types::codec::Reader;
 use coterie_types::command::{Error, Outcome};
 
-use super::{Grouping, Output, Query, Row, Shown};
+use super::{Grouping, Listing, Output, Query, Row, Shown};
 use crate::accumulator::{Accumulator, State};
 use crate::labels::{Label, Labels, write_label};
 use crate::range::Range;
@@ -28,18 +28,15 @@ impl Query {
         memory: &mut Reservation,
         reply: &mut ReplyWriter<'_>,
     ) -> Outcome {
-        reserve(memory, rows.len() * size_of::<Row<'_>>())?;
-        let mut rows: Vec<_> = rows
-            .iter()
-            .map(|it| Row::decode(it).map_err(|_| DAMAGED))
-            .collect::<Outcome<_>>()?;
-        rows.sort_unstable_by_key(|it| it.key);
         match &self.output {
             Output::Keys => {
+                let rows = sorted(rows, memory)?;
                 reply.set(rows.len());
                 rows.iter().for_each(|it| reply.bulk(it.key));
             }
+            Output::LabelNames | Output::LabelValues(_) => write_distinct(rows, memory, reply)?,
             Output::Last { .. } => {
+                let rows = sorted(rows, memory)?;
                 begin_entries(rows.len(), reply);
                 for row in rows {
                     self.begin_series(row.key, &row.labels, &[], reply);
@@ -49,7 +46,11 @@ impl Query {
                     );
                 }
             }
-            Output::Range(range, None) => {
+            Output::Range(range, listing @ (Listing::Series | Listing::SeriesWithSamples)) => {
+                let mut rows = sorted(rows, memory)?;
+                if matches!(listing, Listing::SeriesWithSamples) {
+                    rows.retain(|it| !it.samples.is_empty());
+                }
                 let names =
                     Vec::from_iter(range.aggregators().iter().map(|it| it.name().as_bytes()));
                 begin_entries(rows.len(), reply);
@@ -58,7 +59,8 @@ impl Query {
                     write_rows(row.samples, range.width(), reply);
                 }
             }
-            Output::Range(range, Some(grouping)) => {
+            Output::Range(range, Listing::Groups(grouping)) => {
+                let rows = sorted(rows, memory)?;
                 self.write_groups(&rows, range, grouping, memory, reply)?
             }
         }
@@ -142,6 +144,38 @@ impl Query {
         }
         Ok(())
     }
+}
+
+/// Decodes rows, and orders them by key.
+fn sorted<'r>(rows: &'r [Vec<u8>], memory: &mut Reservation) -> Outcome<Vec<Row<'r>>> {
+    reserve(memory, rows.len() * size_of::<Row<'_>>())?;
+    let mut rows: Vec<_> = rows
+        .iter()
+        .map(|it| Row::decode(it).map_err(|_| DAMAGED))
+        .collect::<Outcome<_>>()?;
+    rows.sort_unstable_by_key(|it| it.key);
+    Ok(rows)
+}
+
+/// Writes the set of the strings in some lists.
+fn write_distinct(
+    lists: &[Vec<u8>],
+    memory: &mut Reservation,
+    reply: &mut ReplyWriter<'_>,
+) -> Outcome {
+    let mut strings = BTreeSet::new();
+    for list in lists {
+        let mut reader = Reader(list);
+        while !reader.0.is_empty() {
+            if strings.insert(reader.bytes().map_err(|_| DAMAGED)?) {
+                // The nodes of the tree may be half empty.
+                reserve(memory, 2 * size_of::<&[u8]>())?;
+            }
+        }
+    }
+    reply.set(strings.len());
+    strings.into_iter().for_each(|it| reply.bulk(it));
+    Ok(())
 }
 
 fn reserve(memory: &mut Reservation, bytes: usize) -> Outcome {

@@ -23,12 +23,16 @@ pub fn dispatch(database: &mut Database, arguments: &[Vec<u8>]) -> Outcome<Vec<u
         b"TS.INCRBY" => (commands::incrby, 3),
         b"TS.INFO" => (commands::info, 2),
         b"TS.MADD" => (commands::madd, 4),
+        b"TS.NRANGE" => (commands::nrange, 5),
+        b"TS.NREVRANGE" => (commands::nrevrange, 5),
+        b"TS.READ" => (read, 3),
         b"TS.RANGE" => (commands::range, 4),
         b"TS.REVRANGE" => (commands::revrange, 4),
         b"TS.MGET" => return query(database, Kind::Get, arguments),
         b"TS.MRANGE" => return query(database, Kind::Range, arguments),
         b"TS.MREVRANGE" => return query(database, Kind::ReverseRange, arguments),
         b"TS.QUERYINDEX" => return query(database, Kind::Keys, arguments),
+        b"TS.QUERYLABELS" => return query(database, Kind::Labels, arguments),
         b"RENAME" => {
             let reply = database.run(prepare_rename, arguments)?;
             let value = database.values.remove(&arguments[1]).unwrap();
@@ -39,6 +43,15 @@ pub fn dispatch(database: &mut Database, arguments: &[Vec<u8>]) -> Outcome<Vec<u
     };
     arguments.get(length_min - 1).ok_or(Error::Arity)?;
     database.run(handler, arguments)
+}
+
+/// In place of waiting, it replies with the request that would be repeated.
+fn read(call: &mut Call<'_, '_>) -> Outcome {
+    if let Some(unanswered) = commands::read(call)? {
+        let words = Vec::from_iter(unanswered.request.request().iter());
+        call.reply.bulk(&words.join(&b' '));
+    }
+    Ok(())
 }
 
 fn prepare_rename(call: &mut Call<'_, '_>) -> Outcome {

@@ -5,6 +5,7 @@ mod damage;
 mod dispatch;
 mod examples;
 mod model;
+mod reads;
 
 use coterie_types::testing::Database;
 
