@@ -102,7 +102,7 @@ fn a_read_counts_the_samples_of_sealed_chunks() {
     run(database, "TS.CREATE s CHUNK_SIZE 48");
     fill(database, "s", 0..60);
     for (start, count) in
-        (0..=60).flat_map(|start| [2, 3, 60 - start, 61 - start].map(|it| (start, it.max(1))))
+        (0..=60u64).flat_map(|start| [2, 3, 60 - start, 61 - start].map(|it| (start, it.max(1))))
     {
         let reply = run(database, &format!("TS.READ s {start} BLOCK 0 {count}"));
         assert_eq!(
