@@ -208,6 +208,7 @@ pub(crate) static INERT: &[Parameter] = inert! {
     "io-threads-do-reads" = "no", Kind::Bool, AtStart;
     "ts-num-threads" = "3", integer(1, 16), Live;
     "ts-libmr-protocol" = "INTERNAL", Kind::Text, AtStart;
+    "ts-topology-events" = "yes", Kind::Bool, AtStart;
     "jemalloc-bg-thread" = "yes", Kind::Bool, Live;
     "list-compress-depth" = "0", natural(), Live;
     "maxmemory-eviction-tenacity" = "10", integer(0, 100), Live;
