@@ -50,7 +50,7 @@ impl Head {
 
     /// Encodes a call with the items that [`put_item`] has written.
     pub fn encode(&self, items: &[u8]) -> Vec<u8> {
-        let mut out = Vec::with_capacity(72 + items.len());
+        let mut out = Vec::with_capacity(128 + items.len());
         put_head(&self.execute, &mut out);
         out[FLAGS_AT] |= BATCH;
         out.push(self.is_sequential.into());

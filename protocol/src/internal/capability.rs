@@ -27,6 +27,8 @@ capabilities! {
     OneRedis = 20,
     /// Members remember how far each other's logs were synced.
     LogEnds = 20,
+    /// Forwarded requests name their client, and nodes tell whether they have room for more clients.
+    Clients = 20,
     /// The commands of Redis 8.12 and Valkey 9.2, and what they store: expiring set members, cell sizes of count-min sketches, roles.
     NewerRedis = 20,
 }

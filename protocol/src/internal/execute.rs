@@ -5,7 +5,7 @@
 //!
 //! | what | fields |
 //! | --- | --- |
-//! | head | epoch `u64`, time of sending in Unix milliseconds `u64`, database `u16`, flags `u8` (1 RESP3, 2 reads update access times, 4 local reads, 8 an operation follows, 16 rights follow, 32 may be passed on, 64 a [batch](super::batch) follows instead of a request), read level `u8`, write level `u8`, partitions `bytes` (a bit each; empty for no restriction), optional operation, optional rights `bytes` |
+//! | head | epoch `u64`, time of sending in Unix milliseconds `u64`, database `u16`, flags `u8` (1 RESP3, 2 reads update access times, 4 local reads, 8 an operation follows, 16 rights follow, 32 may be passed on, 64 a [batch](super::batch) follows instead of a request, 128 a sender follows), read level `u8`, write level `u8`, partitions `bytes` (a bit each; empty for no restriction), optional operation, optional rights `bytes`, optional [sender](super::sender) |
 //! | operation | incarnation of the origin `u16`, number `u64`, settled `u64`, number of those given up `u8`, for each its number `u64` and 12 zeros; earlier versions tell here which nodes were asked before (20 bytes each) |
 //! | request | number of arguments `u32`, arguments `bytes` |
 //!
@@ -14,7 +14,8 @@
 //! For `FLUSHALL`, the databases to leave alone may follow within `partitions`, behind the bytes for all partitions of
 //! the cluster: a number of words `u16`, then each word `u64`, a bit for each database. Earlier versions ignore them.
 
-use super::Fields;
+use super::sender::Sender;
+use super::{Capability, Fields};
 use crate::{DatabaseId, Epoch, Incarnation, Quorum};
 
 /// Error for a body that is truncated or malformed.
@@ -49,6 +50,18 @@ pub struct ExecuteHead {
     /// ACL rules of the user who runs a script, checked for each of its commands; empty for a user without
     /// restrictions.
     pub rights: Vec<u8>,
+    /// The client that another node forwards the request for.
+    pub sender: Option<Sender>,
+}
+
+impl ExecuteHead {
+    /// Leaves out what a node with this version of the protocol can't read.
+    #[inline]
+    pub fn fit(&mut self, version: u16) {
+        if !Capability::Clients.is_in(version) {
+            self.sender = None;
+        }
+    }
 }
 
 /// Identity of a write that must be executed exactly once, whichever node executes it.
@@ -77,6 +90,7 @@ const OPERATION: u8 = 8;
 const RIGHTS: u8 = 16;
 const RELAYED: u8 = 32;
 pub(super) const BATCH: u8 = 64;
+const SENDER: u8 = 128;
 /// Place of the flags in a body: behind epoch, time and database.
 pub(super) const FLAGS_AT: usize = 18;
 
@@ -118,7 +132,8 @@ pub(super) fn put_head(head: &ExecuteHead, out: &mut Vec<u8>) {
     let local = if head.local { LOCAL } else { 0 };
     let operation = head.operation.as_ref().map_or(0, |_| OPERATION);
     let rights = if head.rights.is_empty() { 0 } else { RIGHTS };
-    out.push(resp3 | touch | local | operation | rights);
+    let sender = if head.sender.is_some() { SENDER } else { 0 };
+    out.push(resp3 | touch | local | operation | rights | sender);
     out.push(level_byte(head.read));
     out.push(level_byte(head.write));
     put_bytes(out, &head.partitions);
@@ -127,6 +142,9 @@ pub(super) fn put_head(head: &ExecuteHead, out: &mut Vec<u8>) {
     }
     if !head.rights.is_empty() {
         put_bytes(out, &head.rights);
+    }
+    if let Some(sender) = &head.sender {
+        sender.put(out);
     }
 }
 
@@ -182,6 +200,10 @@ pub(super) fn take_head(fields: &mut Fields<'_>) -> Option<ExecuteHead> {
         rights: match flags & RIGHTS {
             0 => Vec::new(),
             _ => take_bytes(fields)?.to_vec(),
+        },
+        sender: match flags & SENDER {
+            0 => None,
+            _ => Some(Sender::take(fields)?),
         },
     })
 }
@@ -248,6 +270,7 @@ pub fn read_execution(body: &[u8]) -> Result<(ExecuteHead, Vec<&[u8]>), Malforme
 pub(super) mod tests {
     use proptest::prelude::*;
 
+    use super::super::sender::Identity;
     use super::*;
 
     fn operations() -> impl Strategy<Value = Operation> {
@@ -262,6 +285,19 @@ pub(super) mod tests {
         })
     }
 
+    fn senders() -> impl Strategy<Value = Sender> {
+        any::<(bool, String, Vec<u8>)>().prop_map(|(is_part, address, name)| {
+            let (name, user) = (&name[..], &name[..]);
+            let mut sender = Sender::new(&Identity {
+                address,
+                name,
+                user,
+            });
+            sender.is_part = is_part;
+            sender
+        })
+    }
+
     pub(crate) fn heads() -> impl Strategy<Value = ExecuteHead> {
         let level = || any::<u8>().prop_map(byte_level);
         (
@@ -271,6 +307,7 @@ pub(super) mod tests {
             prop::collection::vec(any::<u8>(), 0..40),
             prop::option::of(operations()),
             prop::collection::vec(any::<u8>(), 0..40),
+            prop::option::of(senders()),
         )
             .prop_map(
                 |(
@@ -280,6 +317,7 @@ pub(super) mod tests {
                     partitions,
                     operation,
                     rights,
+                    sender,
                 )| {
                     ExecuteHead {
                         epoch: Epoch(epoch),
@@ -293,6 +331,7 @@ pub(super) mod tests {
                         partitions,
                         operation,
                         rights,
+                        sender,
                     }
                 },
             )
@@ -312,6 +351,12 @@ pub(super) mod tests {
             for cut in 0..body.len() {
                 prop_assert_eq!(read_execution(&body[..cut]), Err(Malformed));
             }
+        }
+
+        #[test]
+        fn the_last_release_is_sent_no_sender(mut head in heads()) {
+            head.fit(Capability::Clients.since() - 1);
+            prop_assert_eq!(execution(&head, std::iter::once(&b"PING"[..]))[FLAGS_AT] & SENDER, 0);
         }
 
         #[test]

@@ -49,6 +49,7 @@ pub mod pubsub;
 pub mod refusal;
 pub mod request_id;
 mod secret;
+pub mod sender;
 pub mod transaction;
 
 pub use capability::Capability;

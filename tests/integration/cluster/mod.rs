@@ -6,6 +6,7 @@ mod blocking;
 mod calls;
 mod clocks;
 mod costs;
+mod diagnosis;
 mod directories;
 mod doctor;
 mod edits;

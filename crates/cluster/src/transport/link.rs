@@ -114,7 +114,7 @@ impl Link {
     }
 
     /// Returns the version of the internal protocol in use; 0 while the link is down.
-    pub(crate) fn protocol_version(&self) -> u16 {
+    pub fn protocol_version(&self) -> u16 {
         (self.session.load().as_ref()).map_or(0, |session| session.peer.version)
     }
 

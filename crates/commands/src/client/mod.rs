@@ -76,7 +76,7 @@ pub fn valid_name(name: &[u8]) -> Result<&[u8], CommandError> {
 
 /// Sets the name of a client. An empty name removes it.
 pub fn set_name(client: &Client, name: &[u8]) {
-    client.details.lock().name = name.to_vec();
+    client.details.lock().set_name(name);
 }
 
 fn id(call: &mut Control<'_, '_>) -> CommandResult {

@@ -51,6 +51,26 @@ fn is_led_elsewhere(node: &Node, database: DatabaseId) -> bool {
         && (node.others()).is_some_and(|it| !it.linearizable.leaders.is_ready(PartitionId(0)))
 }
 
+/// Returns whether a transaction in the sharded layout has its keys in one partition, which another node leads.
+fn is_in_other_shard(
+    node: &Node,
+    database: DatabaseId,
+    queue: &Queue,
+    watched: &[Watched],
+) -> bool {
+    if is_one_keyspace(node, database) || !distributed::is_available_in(node, database) {
+        return false;
+    }
+    let queued = (queue.commands.iter()).flat_map(|it| it.spec().keys.of(it.request()));
+    let keys = queued.chain(watched.iter().map(|it| &it.key[..]));
+    let mut partitions = keys.map(|key| node.engine.store().partition_of(key));
+    node.others()
+        .zip(partitions.next())
+        .is_some_and(|(others, first)| {
+            !others.linearizable.leaders.is_ready(first) && partitions.all(|it| it == first)
+        })
+}
+
 /// Returns whether a transaction can use any keys of a database, and of others for which this holds.
 fn may_span(node: &Node, database: DatabaseId) -> bool {
     is_one_keyspace(node, database) || distributed::is_available_in(node, database)
@@ -190,6 +210,7 @@ fn divide<'k>(
 ) -> Result<Target<'k>, CommandError> {
     let (node, mut target) = (opening.node, Target::default());
     watched.iter().try_for_each(|it| target.watch(node, it))?;
+    let is_forwarded = is_in_other_shard(node, opening.session.origin.database, queue, watched);
     for (place, (queued, spelled_out)) in queue.commands.iter().zip(spelled_out).enumerate() {
         let Opening { session, batch, .. } = opening.reborrow();
         let (spec, request) = (queued.spec(), queued.request());
@@ -209,7 +230,7 @@ fn divide<'k>(
                 .map_or(request, |it| spelled_out.get_or_init(|| it).request());
             let has_selected = target.push(node, database, spec, words)?;
             parts.add_with_keys(has_selected);
-            if is_led_elsewhere(node, database) {
+            if is_forwarded || is_led_elsewhere(node, database) {
                 show_script(node, session, spec, request);
                 finish_forwarded(node, session, queued.command, request, batch);
             }

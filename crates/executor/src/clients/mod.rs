@@ -21,6 +21,7 @@ use coterie_base::clock::now_ns;
 use coterie_base::lock::{Mutex, place};
 use coterie_config::OutputBufferLimit;
 use coterie_config::acl::Account;
+use coterie_protocol::internal::sender::{Identity, Sender};
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::sync::Notify;
 
@@ -128,6 +129,19 @@ pub struct ClientDetails {
     /// Number of channels, patterns and shard channels that it is subscribed to, in the order of
     /// [`crate::messaging::pubsub::Topic::ALL`].
     pub listens_to: [usize; 3],
+    /// The cached result of [`Client::as_sender`], which a new name or user outdates.
+    sender: Option<Sender>,
+}
+
+impl ClientDetails {
+    /// Names the client. An empty name removes it.
+    pub fn set_name(&mut self, name: &[u8]) {
+        (self.name, self.sender) = (name.to_vec(), None);
+    }
+
+    pub(crate) fn set_user(&mut self, account: &Arc<Account>) {
+        (self.user, self.sender) = (Some(account.clone()), None);
+    }
 }
 
 /// How a notice of maintenance names the node that a client is to move to.
@@ -218,6 +232,7 @@ impl Client {
                 blocked: false,
                 is_busy: false,
                 listens_to: [0; 3],
+                sender: None,
             }),
             is_too_slow: AtomicBool::new(false),
             extensions: Default::default(),
@@ -227,6 +242,34 @@ impl Client {
             killed: AtomicBool::new(false),
             wake: Notify::new(),
         }
+    }
+
+    /// Returns how its forwarded requests name it.
+    #[inline]
+    pub(crate) fn as_sender(&self) -> Sender {
+        let ClientDetails {
+            name, user, sender, ..
+        } = &mut *self.details.lock();
+        let encode = || {
+            Sender::new(&Identity {
+                address: self.address.clone(),
+                name,
+                user: user.as_deref().map_or(&[], Account::name),
+            })
+        };
+        sender.get_or_insert_with(encode).clone()
+    }
+
+    /// Returns the client that logs name: this one, unless it is another node that has forwarded a `sender`'s request.
+    pub(crate) fn or_sender(self: &Arc<Self>, sender: Option<&Sender>, now_ms: u64) -> Arc<Self> {
+        let Some(Identity { address, name, .. }) = sender.and_then(Sender::identity) else {
+            return self.clone();
+        };
+        let client = Client::new(0, address, self.address.clone(), false, -1, now_ms);
+        let mut details = self.details.lock().clone();
+        details.set_name(name);
+        *client.details.lock() = details;
+        Arc::new(client)
     }
 
     /// Notes that a request has failed for lack of a leader. Otherwise, each one of a pipeline would wait anew.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use coterie_config::acl::Account;
+use coterie_protocol::internal::sender::Sender;
 use coterie_protocol::quorum::Quorum;
 use coterie_protocol::{DatabaseId, RespVersion};
 use tokio::time::Instant;
@@ -27,6 +28,8 @@ pub struct Consistency {
 pub struct Origin {
     /// The client, as other connections see it (`CLIENT LIST`, `CLIENT KILL`).
     pub client: Arc<Client>,
+    /// The real client, if that one stands for another node.
+    pub sender: Option<Sender>,
     /// Account that it is logged in as; `None` if permissions are not checked, as for requests of this server or
     /// another node.
     pub user: Option<Arc<Account>>,
@@ -57,6 +60,7 @@ impl Origin {
     pub fn new(client: Arc<Client>) -> Self {
         Origin {
             client,
+            sender: None,
             user: None,
             database: DatabaseId(0),
             resp: RespVersion::Resp2,
@@ -81,6 +85,11 @@ impl Origin {
             proxied: true,
             ..Origin::new(client.into())
         }
+    }
+
+    /// Returns the client that logs name, whichever node it is connected to.
+    pub(crate) fn real_client(&self, now_ms: u64) -> Arc<Client> {
+        self.client.or_sender(self.sender.as_ref(), now_ms)
     }
 
     /// Returns the context of a request that the server makes for the same client.

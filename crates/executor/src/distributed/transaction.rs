@@ -247,7 +247,7 @@ impl Transaction {
                 if let Ok(command) = table::find(request) {
                     session.origin.database = statement.database;
                     batch.ticks = node.ticks.raw().saturating_sub(share);
-                    statistics::finish_forwarded(node, &session, command, request, batch);
+                    statistics::finish_distributed(node, &session, command, request, batch);
                 }
             }
         });

@@ -12,7 +12,7 @@ use coterie_replication::{Operation, Peer, Replication, Routes};
 use coterie_store::ConsistencyMode;
 use tokio::time::Instant;
 
-use super::{call, head_of, scripts};
+use super::{call, head_of, link_for, scripts};
 use crate::admission::permissions;
 use crate::batch::Batch;
 use crate::call::size::request_bytes;
@@ -144,7 +144,7 @@ pub(crate) fn add_next_read(
 
 /// Returns the index of the session's batch for a node, and begins one if necessary.
 fn open(session: &mut Session, routes: &Routes, peer: Arc<Peer>) -> Result<usize, Delay> {
-    let batches = &mut session.outstanding.batches;
+    let batches = &session.outstanding.batches;
     if let Some(index) = batches.iter().position(|it| it.is_open_for(peer.index)) {
         let has_room = batches[index].items.len() < BYTES_MAX;
         return has_room.then_some(index).ok_or(Delay::EarlierReplies);
@@ -155,12 +155,13 @@ fn open(session: &mut Session, routes: &Routes, peer: Arc<Peer>) -> Result<usize
     let origin = &session.origin;
     let is_tracking = origin.client.tracking.lock().is_some();
     let head = Head {
-        execute: head_of(origin, routes.epoch),
+        execute: head_of(session, routes.epoch),
         is_sequential: is_sequential(routes, origin.database),
         client: if is_tracking { origin.client.id } else { 0 },
         fences: Vec::new(),
         queue: origin.client.id as u8,
     };
+    let batches = &mut session.outstanding.batches;
     batches.push(ForwardBatch {
         peer,
         head,
@@ -250,7 +251,8 @@ fn send_from(node: &Node, batch: &mut ForwardBatch, index: usize) {
     if let Some(first) = &mut head.execute.operation {
         first.number += index as u64;
     }
+    let link = link_for(&batch.peer, &mut head.execute);
     let body = head.encode(&batch.items[batch.requests[index].offset..]);
     node.announce(body.len());
-    batch.call = Some((call(&batch.peer, &body), Instant::now()));
+    batch.call = Some((call(link, &body), Instant::now()));
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coterie_cluster::topology::BoxFuture;
-use coterie_cluster::transport::{CallError, Service};
+use coterie_cluster::transport::{CallError, Link, Service};
 use coterie_protocol::{Epoch, OwnedRequest, PartitionId, Request, RespVersion};
 use coterie_replication::{Operation, Peer, wire};
 use coterie_store::ConsistencyMode;
@@ -32,7 +32,7 @@ use crate::clients::outstanding::Forward;
 use crate::cluster::time_limit::tolerance;
 use crate::node::Node;
 use crate::routing::subject_of;
-use crate::session::{Origin, Session};
+use crate::session::Session;
 use crate::spec::{CommandSpec, Handler};
 
 /// Returns whether a request must wait because too many are under way to a node, or in its partition.
@@ -114,22 +114,26 @@ pub fn send(
     operation: Option<&Operation>,
     request: Request<'_>,
 ) -> BoxFuture<'static, Result<Bytes, CallError>> {
-    let head = wire::ExecuteHead {
+    let mut head = wire::ExecuteHead {
         sent_ms,
         partitions: partitions.to_vec(),
         operation: operation.map(Operation::head),
         rights: permissions::rights_of_script(session, request),
-        ..head_of(&session.origin, epoch)
+        ..head_of(session, epoch)
     };
+    let link = link_for(peer, &mut head);
     let mut body = wire::execution(&head, request.iter());
     if session.request.is_relayed {
         wire::let_pass_on(&mut body);
     }
-    call(peer, &body)
+    call(link, &body)
 }
 
 /// Returns a head with the settings of a client.
-fn head_of(origin: &Origin, epoch: Epoch) -> wire::ExecuteHead {
+fn head_of(session: &Session, epoch: Epoch) -> wire::ExecuteHead {
+    let origin = &session.origin;
+    let mut sender = (origin.sender.clone()).unwrap_or_else(|| origin.client.as_sender());
+    sender.is_part = session.is_timed_as_a_whole();
     wire::ExecuteHead {
         epoch,
         database: origin.database,
@@ -138,12 +142,18 @@ fn head_of(origin: &Origin, epoch: Epoch) -> wire::ExecuteHead {
         read: origin.consistency.read,
         write: origin.consistency.write,
         local: origin.consistency.local_reads,
+        sender: Some(sender),
         ..Default::default()
     }
 }
 
-fn call(peer: &Peer, body: &[u8]) -> BoxFuture<'static, Result<Bytes, CallError>> {
-    match peer.link() {
+/// Returns the link to a node, and fits a head to that node's version.
+pub fn link_for(peer: &Peer, head: &mut wire::ExecuteHead) -> Option<Arc<Link>> {
+    peer.link().inspect(|it| head.fit(it.protocol_version()))
+}
+
+fn call(link: Option<Arc<Link>>, body: &[u8]) -> BoxFuture<'static, Result<Bytes, CallError>> {
+    match link {
         Some(link) => Box::pin(link.call(Service::Execute, body)),
         None => Box::pin(async { Err(CallError::Broken) }),
     }

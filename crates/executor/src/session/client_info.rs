@@ -19,12 +19,11 @@ pub fn describe(session: &Session, request: Request<'_>, now_ms: u64) -> String 
     session.publish(now_ms);
     let argument_bytes = request.iter().map(<[u8]>::len).sum();
     let mut line = String::new();
-    write_line(
-        &mut line,
-        &session.origin.client,
-        now_ms,
-        Some(argument_bytes),
-    );
+    let client = session.origin.real_client(now_ms);
+    if session.origin.sender.is_some() {
+        client.details.lock().user.clone_from(&session.origin.user);
+    }
+    write_line(&mut line, &client, now_ms, Some(argument_bytes));
     line
 }
 

@@ -178,6 +178,14 @@ impl Session {
         session
     }
 
+    /// Returns whether its request is a part of a command that enters the slow log as a whole. A retry is none: the first
+    /// attempt was only forwarded.
+    #[inline]
+    pub(crate) fn is_timed_as_a_whole(&self) -> bool {
+        self.outstanding.is_part && self.origin.tries == 0
+            || self.origin.sender.as_ref().is_some_and(|it| it.is_part)
+    }
+
     /// `RESET`: returns to the state of a new connection. Like Redis, keeps the name and version of the client library.
     pub fn reset(&mut self) {
         self.origin.database = DatabaseId(0);
@@ -194,7 +202,7 @@ impl Session {
             self.reply_mode = ReplyMode::On;
         }
         let mut details = self.origin.client.details.lock();
-        details.name.clear();
+        details.set_name(&[]);
         details.no_evict = false;
         details.awaits_notice = None;
     }
@@ -253,7 +261,7 @@ impl Session {
     /// Logs in as this user.
     pub fn log_in(&mut self, account: &Arc<Account>) {
         self.authenticated = true;
-        self.origin.client.details.lock().user = Some(account.clone());
+        self.origin.client.details.lock().set_user(account);
         self.origin.user = Some(account.clone());
     }
 

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use coterie_base::audit::{AuditLog, Event, Kind, printable};
 use coterie_protocol::Request;
+use coterie_protocol::internal::sender::Sender;
 
 use super::redaction::redacted;
 use crate::node::Node;
 use crate::reply::error_line;
-use crate::session::Session;
+use crate::session::{Origin, Session};
 use crate::spec::{CommandSpec, Secrets};
 
 /// Where a command comes from.
@@ -64,8 +65,8 @@ impl Audited {
             _ => printable(redacted(spec, request).skip(words)),
         };
         let event = Event {
-            user: (origin.user.as_ref()).map(|account| printable([account.name()])),
-            client: Some(origin.client.address.clone()),
+            user: user_of(origin),
+            client: Some(origin.real_client(node.now_ms()).address.clone()),
             command: Some(format!("{name} {command}").trim_end().to_owned()),
             database: (kind == Kind::Flush).then_some(origin.database.0),
             ..Event::new(kind, format!("{subject} ran {name}"))
@@ -92,6 +93,14 @@ impl Drop for Audited {
     fn drop(&mut self) {
         self.log.record(self.event.clone());
     }
+}
+
+/// Returns the name of a request's user, whichever node the client is connected to.
+fn user_of(origin: &Origin) -> Option<String> {
+    let sender = origin.sender.as_ref().and_then(Sender::identity);
+    let sent = sender.map(|it| it.user).filter(|it| !it.is_empty());
+    let name = origin.user.as_ref().map(|it| it.name()).or(sent)?;
+    Some(printable([name]))
 }
 
 /// Returns the name and the rules of a user, with each password or hash replaced by its sign and a placeholder.

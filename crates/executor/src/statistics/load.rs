@@ -34,11 +34,9 @@ pub(crate) fn is_large_reply(config: &Config, bytes: usize) -> bool {
     reaches(bytes, config.commandlog_reply_larger_than)
 }
 
-/// Returns whether the sizes of a request are logged. Those of its parts and its further attempts are not.
+/// Returns whether the sizes of a request are logged. Only its client's node does that, and not for its parts and retries.
 pub(crate) fn is_logged(origin: &Origin, spec: &CommandSpec) -> bool {
-    (!origin.internal || origin.forwarded)
-        && origin.tries == 0
-        && !spec.flags.contains(Flags::SKIP_SLOWLOG)
+    !origin.internal && origin.tries == 0 && !spec.flags.contains(Flags::SKIP_SLOWLOG)
 }
 
 /// Logs a command if its request is large, or its reply. The reply's size is `None` if it is still to come.
@@ -64,20 +62,51 @@ fn note_large(
     (spec, request): (&CommandSpec, Request<'_>),
     reply_bytes: Option<usize>,
 ) {
-    if !is_logged(origin, spec) {
+    if is_logged(origin, spec) {
+        note_large_request((node, config), &origin.client, (spec, request));
+        if let Some(bytes) = reply_bytes.filter(|bytes| is_large_reply(config, *bytes)) {
+            note_large_reply(
+                node,
+                &origin.client,
+                shorten(redacted(spec, request)),
+                bytes,
+            );
+        }
+    }
+}
+
+/// Logs a large command of a transaction that this node executes as one internal request. If another node has forwarded
+/// that, it has logged the large requests, but sees only the reply to them all.
+pub(crate) fn note_sizes_in_transaction(
+    (node, config): (&Node, &Config),
+    origin: &Origin,
+    (spec, request): (&CommandSpec, Request<'_>),
+    reply_bytes: usize,
+) {
+    if spec.flags.contains(Flags::SKIP_SLOWLOG) {
         return;
     }
-    let arguments = || shorten(redacted(spec, request));
+    if !origin.forwarded {
+        note_large_request((node, config), &origin.client, (spec, request));
+    }
+    if is_large_reply(config, reply_bytes) {
+        let client = origin.real_client(node.now_ms());
+        note_large_reply(node, &client, shorten(redacted(spec, request)), reply_bytes);
+    }
+}
+
+pub(super) fn note_large_request(
+    (node, config): (&Node, &Config),
+    client: &Client,
+    (spec, request): (&CommandSpec, Request<'_>),
+) {
     let bytes = wire_bytes(request);
     if reaches(bytes, config.commandlog_request_larger_than) {
         let log = (
             &node.large_requests,
             config.commandlog_large_request_max_len,
         );
-        push(node, log, &origin.client, arguments(), bytes);
-    }
-    if let Some(bytes) = reply_bytes.filter(|bytes| is_large_reply(config, *bytes)) {
-        note_large_reply(node, &origin.client, arguments(), bytes);
+        push(node, log, client, shorten(redacted(spec, request)), bytes);
     }
 }
 

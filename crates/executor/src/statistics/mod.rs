@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_config::Config;
+use coterie_protocol::internal::sender::Sender;
 use coterie_protocol::{OwnedRequest, Request, frame};
 
 use crate::Deferred;
@@ -48,20 +49,55 @@ pub fn finish(
     if load::is_load_counted(node, &batch.config) {
         load::count_load((node, &batch.config), call, nanoseconds, reply_bytes);
     }
+    check_slow(node, session, call, batch, nanoseconds);
     if session.outstanding.is_part {
         return;
     }
-    keep(node, session, (command, request), batch, nanoseconds);
+    keep(node, session, command, batch, nanoseconds);
     let server = (node, &*batch.config);
     load::note_sizes(server, &session.origin, call, Some(reply_bytes));
     if let Some(audited) = Audited::of(node, session, call, Caller::Client) {
         audited.ends_with(reply);
     }
-    let address = &session.origin.client.address;
-    show_to_monitors(node, session, address, command.spec, request);
+    show_to_monitors(node, session, Caller::Client, command.spec, request);
 }
 
-/// Records a command that was just sent to another node, which counts its load.
+/// Records a command of a transaction that this node has just executed.
+#[inline]
+pub(crate) fn finish_in_transaction(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+    reply: &[u8],
+) {
+    finish(node, session, command, request, batch, reply);
+    if session.origin.internal && !session.outstanding.is_part {
+        let (server, call) = ((node, &*batch.config), (command.spec, request));
+        load::note_sizes_in_transaction(server, &session.origin, call, reply.len());
+    }
+}
+
+/// Records a command of a distributed transaction, which only its coordinator knows.
+pub(crate) fn finish_distributed(
+    node: &Node,
+    session: &Session,
+    command: &Command,
+    request: Request<'_>,
+    batch: &mut Batch,
+) {
+    let began = batch.ticks;
+    finish_forwarded(node, session, command, request, batch);
+    let nanoseconds = node.ticks.delta_as_nanos(began, batch.ticks);
+    let call = (command.spec, request);
+    check_slow(node, session, call, batch, nanoseconds);
+    if session.origin.internal {
+        load::note_large_request((node, &batch.config), &session.origin.client, call);
+    }
+}
+
+/// Records a command that was just sent to another node, which counts its load and knows whether it is slow.
 pub fn finish_forwarded(
     node: &Node,
     session: &Session,
@@ -73,12 +109,11 @@ pub fn finish_forwarded(
     if session.outstanding.is_part {
         return;
     }
-    keep(node, session, (command, request), batch, nanoseconds);
+    keep(node, session, command, batch, nanoseconds);
     let call = (command.spec, request);
     load::note_sizes((node, &batch.config), &session.origin, call, None);
     drop(Audited::of(node, session, call, Caller::Client));
-    let address = &session.origin.client.address;
-    show_to_monitors(node, session, address, command.spec, request);
+    show_to_monitors(node, session, Caller::Client, command.spec, request);
 }
 
 /// Counts the error with which another node has answered a forwarded request, or those within a transaction.
@@ -123,11 +158,12 @@ pub(crate) fn finish_in_script(
     reply: &[u8],
 ) {
     let nanoseconds = lap(node, batch);
-    keep(node, session, (command, request), batch, nanoseconds);
+    keep(node, session, command, batch, nanoseconds);
+    check_slow(node, session, (command.spec, request), batch, nanoseconds);
     if let Some(audited) = Audited::of(node, session, (command.spec, request), Caller::Script) {
         audited.ends_with(reply);
     }
-    show_to_monitors(node, session, SCRIPT, command.spec, request);
+    show_to_monitors(node, session, Caller::Script, command.spec, request);
     if is_monitored(command.spec) {
         node.monitors.remote.show(&session.origin, || {
             let arguments = redacted(command.spec, request);
@@ -150,13 +186,7 @@ fn lap(node: &Node, batch: &mut Batch) -> u64 {
 }
 
 #[inline(always)]
-fn keep(
-    node: &Node,
-    session: &Session,
-    (command, request): (&Command, Request<'_>),
-    batch: &mut Batch,
-    nanoseconds: u64,
-) {
+fn keep(node: &Node, session: &Session, command: &Command, batch: &mut Batch, nanoseconds: u64) {
     if command.spec.flags.contains(Flags::INTERNAL) {
         batch.tally.internal += 1;
     } else if session.origin.forwarded {
@@ -168,17 +198,25 @@ fn keep(
     if batch.config.latency_tracking {
         batch.tally.took(&node.statistics, nanoseconds);
     }
-    if is_slow(&batch.config, command.spec, nanoseconds / 1000) {
-        let arguments = || shorten(redacted(command.spec, request));
+}
+
+/// Enters a command in the slow log and the latency monitor if it has taken long.
+#[inline(always)]
+fn check_slow(
+    node: &Node,
+    session: &Session,
+    (spec, request): (&CommandSpec, Request<'_>),
+    batch: &Batch,
+    nanoseconds: u64,
+) {
+    if is_slow(&batch.config, spec, nanoseconds / 1000) {
         let now_ms = batch.moment.now_ms;
-        note_slow(
-            node,
-            command.spec,
-            nanoseconds / 1000,
-            now_ms,
-            &session.origin.client,
-            arguments,
-        );
+        let entry = || {
+            let client =
+                (!session.is_timed_as_a_whole()).then(|| session.origin.real_client(now_ms))?;
+            Some((client, shorten(redacted(spec, request))))
+        };
+        note_slow(node, spec, nanoseconds / 1000, now_ms, entry);
     }
 }
 
@@ -200,21 +238,23 @@ fn is_spike(config: &Config, microseconds: u64) -> bool {
     limit_ms > 0 && microseconds / 1000 >= limit_ms
 }
 
+/// `entry` returns the client and the arguments, unless the command is in a slow log by other means.
 #[cold]
 fn note_slow(
     node: &Node,
     spec: &CommandSpec,
     microseconds: u64,
     now_ms: u64,
-    client: &Client,
-    arguments: impl FnOnce() -> Vec<Vec<u8>>,
+    entry: impl FnOnce() -> Option<(Arc<Client>, Vec<Vec<u8>>)>,
 ) {
     let config = node.config.load();
-    if is_for_slow_log(&config, spec, microseconds) {
+    if is_for_slow_log(&config, spec, microseconds)
+        && let Some((client, arguments)) = entry()
+    {
         node.statistics.slow_commands.add(microseconds);
         let max = config.slowlog_max_len as usize;
         node.slow_log
-            .push(arguments(), microseconds, now_ms, client, max);
+            .push(arguments, microseconds, now_ms, &client, max);
     }
     if is_spike(&config, microseconds) {
         let event = if spec.flags.contains(Flags::FAST) {
@@ -236,12 +276,12 @@ fn is_monitored(spec: &CommandSpec) -> bool {
 fn show_to_monitors(
     node: &Node,
     session: &Session,
-    address: &str,
+    caller: Caller,
     spec: &CommandSpec,
     request: Request<'_>,
 ) {
     if node.monitors.any() && is_monitored(spec) {
-        show(node, session, address, spec, request);
+        show(node, session, caller, spec, request);
     }
 }
 
@@ -252,12 +292,14 @@ pub fn show_script(node: &Node, session: &Session, spec: &CommandSpec, request: 
         && node.monitors.any()
         && !session.outstanding.is_part
     {
-        show(node, session, &session.origin.client.address, spec, request);
+        show(node, session, Caller::Client, spec, request);
     }
 }
 
 #[cold]
-fn show(node: &Node, session: &Session, address: &str, spec: &CommandSpec, request: Request<'_>) {
+fn show(node: &Node, session: &Session, caller: Caller, spec: &CommandSpec, request: Request<'_>) {
+    let client = (caller == Caller::Client).then(|| session.origin.real_client(node.now_ms()));
+    let address = client.as_ref().map_or(SCRIPT, |it| &it.address);
     let arguments = redacted(spec, request);
     node.monitors.show(
         node.now_micros(),
@@ -274,6 +316,7 @@ pub struct Pending {
     command: &'static Command,
     arguments: PackedArguments,
     client: Arc<Client>,
+    sender: Option<Sender>,
     began: u64,
     /// Execution time until the command began to wait for data, in nanoseconds: the waiting does not count. `None` for
     /// commands that never wait for data.
@@ -284,6 +327,8 @@ pub struct Pending {
     is_for_other_node: bool,
     /// See [`Pending::phase`].
     phase: Option<Phase>,
+    /// Whether it enters this node's slow log if it is slow.
+    is_timed: bool,
     /// Whether a large reply enters `COMMANDLOG`.
     is_logged: bool,
     /// The request, if the load of its keys is to be counted.
@@ -306,8 +351,7 @@ impl Pending {
     ) -> Self {
         let is_part = session.outstanding.is_part;
         if !is_part {
-            let address = &session.origin.client.address;
-            show_to_monitors(node, session, address, command.spec, request);
+            show_to_monitors(node, session, Caller::Client, command.spec, request);
             let call = (command.spec, request);
             load::note_sizes((node, &node.config.load()), &session.origin, call, None);
         }
@@ -321,12 +365,14 @@ impl Pending {
             command,
             arguments: PackedArguments::of(redacted(command.spec, request)),
             client: session.origin.client.clone(),
+            sender: session.origin.sender.clone(),
             began,
             worked,
             withheld,
             is_part,
             is_for_other_node: session.origin.forwarded,
             phase: (!is_asked_for).then_some(Phase::Forwarding),
+            is_timed: !session.is_timed_as_a_whole(),
             is_logged: load::is_logged(&session.origin, command.spec),
             counted: None,
             audited: Audited::of(node, session, (command.spec, request), Caller::Client),
@@ -347,6 +393,12 @@ impl Pending {
             self.counted = Some(Box::new(request.into()));
         }
         self.phase = self.phase.and(Some(Phase::Execution));
+        self
+    }
+
+    /// Notes that another node executes the command, and so knows whether it is slow.
+    pub(crate) fn forwarded(mut self) -> Self {
+        self.is_timed = false;
         self
     }
 
@@ -392,8 +444,16 @@ impl Pending {
             let call = (self.command.spec, request.request());
             load::count_load((node, &config), call, self.worked.unwrap_or(0), reply.len());
         }
+        let since_begin = || node.ticks.delta_as_nanos(self.began, node.ticks.raw());
+        let nanoseconds = self.worked.unwrap_or_else(since_begin);
         if !self.is_part {
-            self.record(node, &config, &reply);
+            self.record(node, &config, &reply, nanoseconds);
+        }
+        if is_slow(&config, self.command.spec, nanoseconds / 1000) {
+            let now_ms = node.now_ms();
+            let client = || self.client.or_sender(self.sender.as_ref(), now_ms);
+            let entry = || self.is_timed.then(|| (client(), self.arguments.unpack()));
+            note_slow(node, self.command.spec, nanoseconds / 1000, now_ms, entry);
         }
         if let Some(audited) = self.audited {
             audited.ends_with(&reply);
@@ -401,10 +461,8 @@ impl Pending {
         if self.withheld { Vec::new() } else { reply }
     }
 
-    fn record(&self, node: &Node, config: &Config, reply: &[u8]) {
-        let since_begin = || node.ticks.delta_as_nanos(self.began, node.ticks.raw());
-        let nanoseconds = self.worked.unwrap_or_else(since_begin);
-        let (spec, microseconds) = (self.command.spec, nanoseconds / 1000);
+    fn record(&self, node: &Node, config: &Config, reply: &[u8], nanoseconds: u64) {
+        let spec = self.command.spec;
         let counters = node.statistics.command(self.command.index);
         counters.calls.fetch_add(1, Relaxed);
         counters.nanoseconds.fetch_add(nanoseconds, Relaxed);
@@ -421,17 +479,6 @@ impl Pending {
         }
         if self.is_logged && load::is_large_reply(config, reply.len()) {
             load::note_large_reply(node, &self.client, self.arguments.unpack(), reply.len());
-        }
-        if is_slow(config, spec, microseconds) {
-            let arguments = || self.arguments.unpack();
-            note_slow(
-                node,
-                spec,
-                microseconds,
-                node.now_ms(),
-                &self.client,
-                arguments,
-            );
         }
     }
 }

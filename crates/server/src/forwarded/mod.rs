@@ -28,6 +28,7 @@ use coterie_executor::blocking::Places;
 use coterie_executor::clients::Client;
 use coterie_executor::delay::Delay;
 use coterie_executor::error::MOVING;
+use coterie_executor::forward::link_for;
 use coterie_executor::messaging::tracking::Writer;
 use coterie_executor::node::Node;
 use coterie_executor::pipeline::attempt::Outcome;
@@ -275,12 +276,7 @@ impl Dispatcher<'_> {
                     }
                 });
             }
-            Verb::Pass => pass_on(
-                self.node,
-                id,
-                &wire::execution(head, inner.request().iter()),
-                (from, call),
-            ),
+            Verb::Pass => pass_on(self.node, id, (head.clone(), &inner), (from, call)),
             Verb::Leave => {
                 self.places.leave(id);
                 from.reply(call, &[]);
@@ -404,11 +400,20 @@ fn admit(node: &Node, forwarded: &mut Forwarded, head: &ExecuteHead) -> CommandR
 }
 
 /// Sends a request on to the node with this incarnation ID, and the answer back.
-fn pass_on(node: &Node, incarnation: u64, body: &[u8], (from, call): (Arc<Inbound>, CallId)) {
+fn pass_on(
+    node: &Node,
+    incarnation: u64,
+    (mut head, request): (ExecuteHead, &OwnedRequest),
+    (from, call): (Arc<Inbound>, CallId),
+) {
     let peer = node
         .replication()
         .and_then(|it| it.peer_of(Incarnation(incarnation.try_into().ok()?)));
-    let called = peer.and_then(|peer| Some((peer.link()?.call(Service::Execute, body), peer)));
+    let called = peer.and_then(|peer| {
+        let link = link_for(&peer, &mut head)?;
+        let body = wire::execution(&head, request.request().iter());
+        Some((link.call(Service::Execute, &body), peer))
+    });
     let Some((answer, peer)) = called else {
         return from.reply(call, &Answer::Gone.encode());
     };
@@ -457,6 +462,7 @@ fn proxy_of(node: &Node, from: &Inbound, client: u64) -> Option<Arc<Client>> {
 /// Creates the session of a request from the settings that its origin sent.
 fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Session {
     let mut session = Session::of(Origin {
+        sender: head.sender.clone(),
         database: head.database,
         resp: if head.resp3 {
             RespVersion::Resp3

@@ -23,7 +23,7 @@ use crate::routing::distributed;
 use crate::routing::router::may_lock_any;
 use crate::session::{Session, track_read};
 use crate::spec::{CommandSpec, Flags, Handler, ScriptHandler};
-use crate::statistics::{Pending, finish, finish_in_script, show_script};
+use crate::statistics::{Pending, finish_in_script, finish_in_transaction, show_script};
 use crate::table::{self, Command};
 use crate::telemetry::statistics::Tally;
 use crate::{CommandError, CommandResult, Deferred};
@@ -115,7 +115,7 @@ impl ClientTransaction<'_> {
         {
             _ if is_repeated => {}
             Some(_) => finish_in_script(node, session, command, request, batch, reply),
-            None => finish(node, session, command, request, batch, reply),
+            None => finish_in_transaction(node, session, command, request, batch, reply),
         };
         let ClientTransaction {
             node,
@@ -232,7 +232,7 @@ impl ClientTransaction<'_> {
         if !self.is_repeated() {
             // As in Redis, a script's time includes that of its commands.
             self.batch.ticks = began;
-            finish(
+            finish_in_transaction(
                 self.node,
                 self.session,
                 command,
