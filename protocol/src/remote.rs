@@ -8,6 +8,9 @@ use redis_protocol::resp2::{self, types::BorrowedFrame};
 
 use crate::frame::{self, Frame, Unreadable};
 
+/// The first bytes of a client that asks a node at `maxclients` for a reserved connection.
+pub const RESERVE_REQUEST: &[u8] = b"*3\r\n$6\r\nCLIENT\r\n$7\r\nSETNAME\r\n$11\r\ncoterie-ctl\r\n";
+
 /// Deepest nesting of a reply.
 const DEPTH_MAX: usize = 32;
 

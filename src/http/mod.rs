@@ -22,13 +22,13 @@ use axum::response::Response;
 use axum::routing::get;
 use coterie_base::lock::Mutex;
 use coterie_base::supervision::supervised;
+use coterie_cluster::transport::endpoint::Endpoints;
 use coterie_executor::node::Node;
 use coterie_server::workers::Worker;
 
 use data_thread::DataThread;
 use listener::Tls;
 pub use listener::bind;
-pub(crate) use page::register;
 use page::{History, Watches};
 pub(crate) use starting::while_starting;
 
@@ -67,6 +67,12 @@ struct Site {
     console: DataThread,
     watches: Watches,
     history: Arc<Mutex<History>>,
+}
+
+/// Answers what the HTTP ports of other nodes ask.
+pub(crate) fn register(endpoints: &Endpoints, node: &Arc<Node>) {
+    health::register(endpoints, node);
+    page::register(endpoints, node);
 }
 
 impl Http {

@@ -17,6 +17,10 @@ const VALUE_FILES_MAX: u64 = 16 << 10;
 const OPEN_MAX: u64 = 10_240;
 /// Highest number of connections to each address of the HTTP port.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
+/// Number of connections beyond `maxclients` for `coterie-ctl`.
+pub const RESERVED_CLIENTS: usize = 8;
+/// Number of further ones that stay open for a moment, since they may yet ask for one of those.
+pub const CANDIDATES_MAX: usize = 8;
 
 /// Error when the limit on descriptors is too low for `maxclients`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +39,8 @@ fn reserved(config: &Config) -> u64 {
         0 => 0,
         _ => 2 * EACH_THREAD + (HTTP_CONNECTIONS_MAX * config.http_bind.len()) as u64,
     };
-    RESERVED + EACH_THREAD * config.thread_count() as u64 + http
+    let beyond = (RESERVED_CLIENTS + CANDIDATES_MAX) as u64;
+    RESERVED + beyond + EACH_THREAD * config.thread_count() as u64 + http
 }
 
 /// Raises the process' limit on descriptors as far as `maxclients` needs it and the system allows it.

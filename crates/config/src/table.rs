@@ -46,7 +46,7 @@ parameters! {
         tcp_keepalive: u32 = "300", natural(), Live;
         /// Seconds after which an idle client is disconnected; 0 disables the timeout.
         timeout: u32 = "0", natural(), Live;
-        /// Maximum number of connected clients. Further connections are refused with an error.
+        /// Maximum number of connected clients. Further connections are refused with an error, except for a few of coterie-ctl.
         maxclients: u32 = "10000", integer(1, u32::MAX as i64), Live;
         /// Number of worker threads that serve clients; 0 starts one per core.
         threads: usize = "0", integer(0, 1024), AtStart;

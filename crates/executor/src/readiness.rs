@@ -9,6 +9,13 @@ use crate::cluster::{ClusterView, Liveness, Slots};
 use crate::feeds::region::Role;
 use crate::node::{Node, Phase};
 
+impl Node {
+    /// Returns whether the node refuses further clients. That is none of the [`obstacles`], since it serves those that it has.
+    pub fn is_at_maxclients(&self) -> bool {
+        self.clients.len() >= self.config.load().maxclients as usize
+    }
+}
+
 /// Returns what keeps the node from serving its clients, as sentences.
 pub fn obstacles(node: &Node, view: &ClusterView) -> Vec<String> {
     if *node.phase().borrow() != Phase::Running {

@@ -12,9 +12,11 @@ use coterie_executor::clients::Client;
 use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::node::Node;
 use coterie_executor::session::Session;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connection::{Connection, Dormant, Stream};
+use crate::reserve;
 use crate::socket::Socket;
 
 /// The answer to a client that [`is_denied`].
@@ -76,14 +78,44 @@ pub struct Registered {
     pub client: Arc<Client>,
     /// Whether it does without TLS only because of `tls-optional`.
     skips_tls: bool,
+    /// Its place in the [`reserve`], if the node was full.
+    _reserved: Option<Box<OwnedSemaphorePermit>>,
 }
 
 impl Registered {
     /// Registers a client; `None` if there are too many.
     pub fn new(node: Arc<Node>, arrival: Arrival) -> Option<Registered> {
+        Registered::with(node, arrival, None)
+    }
+
+    /// The same for a RESP client, which may ask a full node for a reserved connection.
+    pub(crate) async fn or_reserved(
+        node: Arc<Node>,
+        arrival: Arrival,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    ) -> Option<Registered> {
+        if !node.is_at_maxclients() {
+            return Registered::new(node, arrival);
+        }
+        let Some(permit) = Box::pin(reserve::grant(&node, stream)).await else {
+            // Even if there is room by now: its first bytes may be gone.
+            node.statistics.rejected_connections.fetch_add(1, Relaxed);
+            return None;
+        };
+        Registered::with(node, arrival, Some(Box::new(permit)))
+    }
+
+    fn with(
+        node: Arc<Node>,
+        arrival: Arrival,
+        reserved: Option<Box<OwnedSemaphorePermit>>,
+    ) -> Option<Registered> {
         let client = Arc::new(arrival.into_client(node.now_ms()));
         client.outbox.attach(node.engine.working_memory());
-        let most = node.config.load().maxclients as usize;
+        let most = match reserved {
+            Some(_) => usize::MAX,
+            None => node.config.load().maxclients as usize,
+        };
         if !node.clients.add(client.clone(), most) {
             node.statistics.rejected_connections.fetch_add(1, Relaxed);
             return None;
@@ -92,6 +124,7 @@ impl Registered {
             node,
             client,
             skips_tls: false,
+            _reserved: reserved,
         })
     }
 
@@ -144,7 +177,7 @@ pub async fn admit(mut stream: Socket, node: Arc<Node>, arrival: Arrival) {
         let _ = stream.write_all(PROTECTED.as_bytes()).await;
         return;
     }
-    let Some(registered) = Registered::new(node, arrival) else {
+    let Some(registered) = Registered::or_reserved(node, arrival, &mut stream).await else {
         let _ = stream
             .write_all(b"-ERR max number of clients reached\r\n")
             .await;

@@ -78,11 +78,13 @@ impl Encryption {
     }
 
     /// Serves a client until it leaves.
-    pub async fn serve(&self, stream: TcpStream, node: Arc<Node>, arrival: Arrival) {
+    pub async fn serve(&self, mut stream: TcpStream, node: Arc<Node>, arrival: Arrival) {
         node.statistics.connections.fetch_add(1, Relaxed);
         let is_denied = is_denied(&node, arrival.is_local);
         // One client too many is not told why: that would cost the handshake that the limit is to spare.
-        let Some(mut registered) = Registered::new(node.clone(), arrival) else {
+        let Some(mut registered) =
+            Registered::or_reserved(node.clone(), arrival, &mut stream).await
+        else {
             return;
         };
         if self.is_skipped(&stream, &mut registered).await {

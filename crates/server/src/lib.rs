@@ -18,6 +18,7 @@ pub mod forwarded;
 mod listener;
 pub mod native;
 mod output;
+mod reserve;
 mod socket;
 mod window;
 pub mod workers;

@@ -30,7 +30,7 @@ pub fn write(node: &Node, out: &mut Exposition) {
     let is_ready = obstacles(node, &view).is_empty();
     out.gauge(
         "coterie_ready",
-        "Whether /health/ready succeeds.",
+        "Whether /health/ready succeeds, apart from maxclients.",
         u8::from(is_ready),
     );
     members(&view, out);

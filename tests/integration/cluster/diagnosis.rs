@@ -1,6 +1,8 @@
-//! Logs name the real client, once, whichever node executes its commands.
+//! Logs name the real client, once, whichever node executes its commands, and a full node can be examined.
 
-use coterie_harness::{Cluster, Connection, Link, Reply, Setup};
+use coterie_harness::{Cluster, Connection, Link, Reply, Setup, site, wait_until};
+
+use super::reports::{column, report};
 
 /// Returns the address and the name of the client in each entry of any node's log that has this command and key.
 fn logged(nodes: &mut [Connection], log: &str, command: [&str; 2]) -> Vec<[String; 2]> {
@@ -38,7 +40,7 @@ fn logs_name_the_real_client_once() {
             let mut client = cluster.client((leader + 1) % 3);
             client.expect_ok("EVAL \"return redis.call('FLUSHDB')\" 0");
             let address = client.local_address().to_string();
-            cluster.wait_for_log(leader, &["a script ran FLUSHDB", "default", &address]);
+            cluster.wait_for_log(leader, &["a script ran flushdb", "default", &address]);
         }
     }
 }
@@ -50,7 +52,7 @@ fn check_client_of(cluster: &Cluster, node: usize, nodes: &mut [Connection]) {
     // A new name replaces the one that was forwarded before.
     client.expect_ok("SET {k} v");
     client.expect_ok(&format!("CLIENT SETNAME {name}"));
-    coterie_harness::wait_until("the user is known", || client.run("AUTH app any").is_ok());
+    wait_until("the user is known", || client.run("AUTH app any").is_ok());
     let mut monitors = [0, 1, 2].map(|node| cluster.client(node));
     monitors.iter_mut().for_each(|it| it.expect_ok("MONITOR"));
 
@@ -69,7 +71,7 @@ fn check_client_of(cluster: &Cluster, node: usize, nodes: &mut [Connection]) {
         assert_eq!(entries, once, "{command}");
     }
     let denials = nodes.iter_mut().flat_map(|it| it.run("ACL LOG").items());
-    let denials = denials.map(|it| it.to_string());
+    let denials = denials.flat_map(|it| it.items()).map(|it| it.text());
     let own = Vec::from_iter(denials.filter(|it| it.contains(&format!(" name={name} "))));
     assert_eq!(own.len(), 1, "{own:?}");
     assert!(own[0].contains(&format!(" addr={address} ")), "{own:?}");
@@ -86,4 +88,34 @@ fn check_client_of(cluster: &Cluster, node: usize, nodes: &mut [Connection]) {
             "{shown:?}"
         );
     }
+}
+
+#[test]
+fn a_full_node_is_examined_and_avoided_while_another_has_room() {
+    let (cluster, sites) = site::cluster("single", 16);
+    let is_ready = |node: usize| sites[node].get("/health/ready").status == 200;
+    wait_until("all are ready", || (0..3).all(is_ready));
+    let mut clients = [0, 1, 2].map(|node| cluster.client(node));
+    clients[1].expect_ok("CLIENT SETNAME leaky");
+    clients[1].expect_ok("CONFIG SET maxclients 1");
+    wait_until("it is avoided", || !is_ready(1));
+    assert!(sites[1].get("/health/ready").body.contains("maxclients"));
+    assert_eq!(sites[1].get("/health/live").status, 200);
+
+    // Together, these take more than the reserve, so each must return its connection.
+    for through in [0, 1, 0, 1] {
+        let (code, listed) = report(&cluster, through, "clients");
+        assert_eq!(code, 0, "{listed}");
+        assert!(column(&listed["clients"], "name").contains(&"leaky".into()));
+        let (_, status) = report(&cluster, through, "cluster status");
+        assert_eq!(status["state"], "ok", "{status}");
+        let checks = column(&report(&cluster, through, "doctor").1["findings"], "check");
+        assert!(checks.contains(&"connections".into()), "{checks:?}");
+    }
+
+    for node in [0, 2] {
+        clients[node].expect_ok("CONFIG SET maxclients 1");
+    }
+    assert!((0..3).all(is_ready));
+    clients[1].expect_ok("SET k v");
 }

@@ -40,6 +40,19 @@ pub fn expect_failure(port: u16, flags: &[&str], message: &str) {
 }
 
 #[test]
+fn a_full_node_is_reached_over_tls() {
+    let authority = Authority::new("ours");
+    let (server, port) = authority.issue("server").serve(&[]);
+    let mut plain = server.connect();
+    plain.expect_ok("CLIENT SETNAME leaky");
+    plain.expect_ok("CONFIG SET maxclients 1");
+    let (mut clients, operator) = (ctl(port, &["clients"]), authority.issue("operator"));
+    let output = clients.args(flags(&operator)).output().expect("it runs");
+    let table = String::from_utf8_lossy(&output.stdout);
+    assert!(table.contains(" leaky "), "{output:?}");
+}
+
+#[test]
 fn all_nodes_are_asked_and_restarted_over_tls() {
     let authority = Authority::new("ours");
     let (node, operator) = (authority.issue("node"), authority.issue("operator"));

@@ -15,6 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Largest number of elements in a reply of [`Client::call_resp2`].
 const RESP2_ELEMENTS_MAX: usize = 1 << 20;
+/// Number of times that a full node is asked for a reserved connection. It may have room again by then, or be flooded.
+const RESERVE_TRIES: usize = 3;
 
 /// Options that say which node to ask.
 #[derive(Args, Clone)]
@@ -99,6 +101,19 @@ impl ClientError {
         }
     }
 
+    /// Whether a node may have refused the connection because of `maxclients`. A port for TLS just closes it.
+    fn may_be_full(&self, target: &Target) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        match self {
+            ClientError::Refused(error) => error.starts_with("ERR max number of clients"),
+            ClientError::Connection { source, .. } => {
+                target.tls.tls
+                    && matches!(source.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the error for a failure of the connection to an address.
     pub fn at(address: &str, source: io::Error) -> ClientError {
         let address = address.to_owned();
@@ -153,14 +168,29 @@ impl Client {
         Client::connect_within(target, PATIENCE)
     }
 
-    /// Connects and logs in, with `patience` as the time limit for connecting and for each read or write.
+    /// Connects and logs in, with `patience` as the time limit for connecting and for each read or write. At a node
+    /// that has reached `maxclients`, it takes a reserved connection.
     pub fn connect_within(target: &Target, patience: Duration) -> Result<Client, ClientError> {
-        let mut client = Client::open(target, patience)?;
+        let connect = || Client::open(target, patience)?.log_in(target);
+        let mut connected = connect();
+        for _ in 0..RESERVE_TRIES {
+            if connected.as_ref().is_err_and(|it| it.may_be_full(target)) {
+                // An error behind the reserved connection, such as a wrong password, is the one to report.
+                connected = match Client::open_by(open_reserved, target, patience) {
+                    Ok(client) => return client.log_in(target),
+                    Err(_) => connect(),
+                };
+            }
+        }
+        connected
+    }
+
+    fn log_in(mut self, target: &Target) -> Result<Client, ClientError> {
         match target.login_password() {
-            Some(password) => client.call(&["HELLO", "3", "AUTH", target.user_name(), password])?,
-            None => client.call(&["HELLO", "3"])?,
+            Some(password) => self.call(&["HELLO", "3", "AUTH", target.user_name(), password])?,
+            None => self.call(&["HELLO", "3"])?,
         };
-        Ok(client)
+        Ok(self)
     }
 
     /// Connects and logs in to any Redis, in RESP2.
@@ -176,6 +206,10 @@ impl Client {
 
     /// Connects without a word, so that the server may be any Redis, and speaks RESP2.
     pub fn open(target: &Target, patience: Duration) -> Result<Client, ClientError> {
+        Client::open_by(open, target, patience)
+    }
+
+    fn open_by(open: Open, target: &Target, patience: Duration) -> Result<Client, ClientError> {
         let encryption = target.tls.begin(&target.address)?;
         let stream = open(&target.address, patience).and_then(|socket| {
             Ok::<Box<dyn Stream>, _>(match encryption {
@@ -317,6 +351,20 @@ fn take_answers(unread: &mut Vec<u8>, answers: &mut Vec<Frame>) -> io::Result<()
     }
     unread.drain(..used);
     Ok(())
+}
+
+/// A way to open a socket to an address.
+type Open = fn(&str, Duration) -> io::Result<TcpStream>;
+
+/// Opens one of the connections that a node has beyond `maxclients`.
+fn open_reserved(address: &str, patience: Duration) -> io::Result<TcpStream> {
+    let (mut socket, mut answer) = (open(address, patience)?, [0; 5]);
+    socket.write_all(remote::RESERVE_REQUEST)?;
+    socket.read_exact(&mut answer)?;
+    match &answer {
+        b"+OK\r\n" => Ok(socket),
+        _ => Err(io::ErrorKind::ConnectionRefused.into()),
+    }
 }
 
 fn open(address: &str, patience: Duration) -> io::Result<TcpStream> {

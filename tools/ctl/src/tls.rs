@@ -19,7 +19,7 @@ pub struct Tls {
     /// Connect with TLS, to all nodes
     #[arg(long, env = "COTERIE_CTL_TLS", value_parser = BoolishValueParser::new())]
     #[arg(help_heading = "Connection options")]
-    tls: bool,
+    pub(crate) tls: bool,
     /// PEM file with the CA certificates that verify the nodes
     #[arg(
         long,
