@@ -134,7 +134,7 @@ fn hot_keys_are_found_where_uses_are_counted() {
             .node_flag(0, "maxmemory-policy", "volatile-lfu")
             .node_flag(1, "maxmemory-policy", "volatile-lfu"),
     );
-    let refused = cluster.ctl(0, &["keys", "hot"]);
+    let refused = cluster.ctl(0, &["keys", "hot", "--by", "frequency"]);
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1));
     let at = format!("not counted at {}: ", cluster.address(2));
@@ -160,6 +160,46 @@ fn hot_keys_are_found_where_uses_are_counted() {
     let hot = report_of(&cluster, "keys hot --top 2");
     assert_eq!(column(&hot["keys"], "key"), ["key:7", "key:1100"]);
     assert_eq!(hot["measured"], 1200);
+}
+
+#[test]
+fn large_and_hot_keys_are_found_without_lfu_and_on_disk() {
+    let setup = Setup::new(3, Link::Loopback).flag("partitions", "16");
+    let cluster = Cluster::start(setup.flag("disk-tier", "yes").flag("maxmemory", "1gb"));
+    let leader = cluster.only_leader();
+    let follower = (leader + 1) % 3;
+    write(&cluster, "0", &[b"SET", b"string", &[b'v'; 90_000]]);
+    write(&cluster, "0", &[b"HSET", b"hash", b"f", &[b'v'; 9000]]);
+    write(&cluster, "0", &[b"SET", b"small", &[b'v'; 100]]);
+    cluster.wait_until_replicas_agree(3);
+    let mut nodes = [leader, follower].map(|node| cluster.client(node));
+    nodes.iter_mut().for_each(crate::disk_tier::spill);
+    assert!(nodes[0].info("disk_tier_keys") >= 2);
+    let before = nodes.each_mut().map(coterie_harness::cold::reads);
+    let (_, big) = report(&cluster, follower, "keys big");
+    assert_eq!(column(&big["keys"], "key"), ["string", "hash", "small"]);
+    assert_eq!(
+        column(&big["keys"], "length"),
+        [json!(90_000), Value::Null, json!(100)]
+    );
+    assert!(big["keys"][0]["bytes"].as_u64() >= Some(90_000));
+    assert_eq!(nodes.each_mut().map(coterie_harness::cold::reads), before);
+
+    let is_done = AtomicBool::new(false);
+    let (code, hot) = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) {
+                nodes[1].run("INCR popular");
+            }
+        });
+        let output = cluster.ctl(follower, &["keys", "hot", "--json"]);
+        is_done.store(true, Relaxed);
+        (output.status.code(), output.stdout)
+    });
+    let hot: Value = serde_json::from_slice(&hot).expect("JSON");
+    assert_eq!(code, Some(0), "{hot}");
+    assert_eq!(column(&hot["keys"], "key"), ["popular"]);
+    assert!(hot["keys"][0]["microseconds"].is_u64(), "{hot}");
 }
 
 #[test]

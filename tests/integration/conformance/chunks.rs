@@ -42,7 +42,9 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
     let memory = |client: &mut Connection| client.run("MEMORY USAGE s").integer().unwrap();
     let resident = memory(client);
     spill(client);
-    assert!(memory(client) < resident / 4);
+    assert!(client.info("disk_tier_value_bytes") > 21 * resident as u64 / 2);
+    // Cold chunks count as if they were loaded.
+    assert!(memory(client) > resident / 2);
     run(client, "TS.ADD s 9000 1|TS.GET s|TS.INFO s");
     assert_eq!(reads(client), 0);
     run(client, "TS.RANGE s 5 6");
@@ -64,7 +66,7 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
     server.kill();
     server.restart();
     let client = &mut server.connect();
-    assert!(memory(client) < resident / 4);
+    assert!(client.info("disk_tier_value_bytes") > resident as u64 / 4);
     assert_eq!(
         (count(client, "s"), &digest(client)),
         (SAMPLES - 1000, &before)

@@ -59,6 +59,7 @@ fn commands_read_only_what_they_need_and_only_once() {
             "+hash",
             0,
         ),
+        ("STRLEN f", ":3", 0),
         ("EXPIRE h 1000; TTL h; EXPIRETIME h; PERSIST h", ":1", 0),
         (
             "KEYS *; RANDOMKEY; SCAN 0 TYPE list COUNT 1000",

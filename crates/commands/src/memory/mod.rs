@@ -20,13 +20,18 @@ pub use table::COMMANDS;
 const NEEDS_JEMALLOC: &str =
     "ERR This command is not available because Coterie was built without the feature 'jemalloc'";
 
-/// `MEMORY USAGE`: size of an entry, and its share of the tables that contain it.
+/// `MEMORY USAGE`: size of an entry, and its share of the tables that contain it. What is on disk counts as if
+/// it were loaded, so that tools find large keys on any tier.
 fn usage(call: &mut Call<'_, '_>) -> CommandResult {
     check_usage_options(call)?;
     let key = call.request.arg(2);
     let found = call.transaction.peek_quietly(call.database, key);
-    let Some(entry) = found.map(|entry| (entry.allocated_bytes(), entry.expire_at().is_some()))
-    else {
+    let Some(entry) = found.map(|entry| {
+        (
+            entry.allocated_bytes() + entry.cold_value_bytes(),
+            entry.expire_at().is_some(),
+        )
+    }) else {
         call.reply.null();
         return Ok(());
     };

@@ -1,10 +1,12 @@
 //! Commands on parts of a string.
 
 use coterie_base::events::EventClasses;
+use coterie_executor::cold::unreadable;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
 use coterie_store::Entry;
 use coterie_store::effect::{Effect, StringEncoding};
+use coterie_store::value::cold::ColdError;
 
 use super::checked_length;
 use crate::value::string_of;
@@ -37,8 +39,13 @@ pub fn append(call: &mut Call<'_, '_>) -> CommandResult {
 
 /// `STRLEN`: returns the length of a string in bytes.
 pub fn strlen(call: &mut Call<'_, '_>) -> CommandResult {
-    let entry = string_of(call.transaction.get(call.database, call.request.arg(1)))?;
-    let length = entry.map_or(0, |entry| entry.value().len());
+    let key = call.request.arg(1);
+    let entry = string_of(call.transaction.get(call.database, key))?;
+    // A stub knows the length of a cold value, but not of a lost one.
+    if entry.is_some_and(|it| it.is_damaged()) {
+        return Err(unreadable(key, ColdError::Damaged));
+    }
+    let length = entry.map_or(0, |entry| entry.value_bytes());
     call.reply.integer(length as i64);
     Ok(())
 }

@@ -249,7 +249,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .handler(Handler::Data(range::strlen))
         .summary("Returns the length of a string.")
         .flags(&[Flags::READONLY, Flags::FAST])
-        .keys(&[KeySpec::first(KeyFlags::RO)])
+        .keys(&[KeySpec::first(KeyFlags::RO.union(KeyFlags::METADATA))])
         .portable(Portable::Always)
         .since("2.2.0")
         .arguments(&[KEY]),

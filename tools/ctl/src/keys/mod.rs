@@ -1,31 +1,33 @@
 //! `coterie-ctl keys`: the largest and the most used keys of a cluster.
 
+mod profile;
 pub mod ranking;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use coterie_protocol::Slot;
 use serde_json::{Value, json};
 
 use crate::Error;
 use crate::client::{Client, ClientError, Target};
-use crate::cluster::SLOTS;
 use crate::cluster::info::Info;
 use crate::cluster::survey::{survey, target_of};
 use crate::cluster::table::Table;
 use crate::cluster::topology::Topology;
+use crate::cluster::{SLOTS, short};
 use crate::output::{Question, escaped, exit_code, size, write_json};
+use profile::Profile;
 use ranking::{Key, Ranking, Search};
 
 #[derive(Subcommand)]
 pub enum Command {
     /// Lists the keys that take the most memory
     Big(Arguments),
-    /// Lists the most frequently used keys; requires an LFU maxmemory-policy
-    Hot(Arguments),
+    /// Lists the keys with the highest load
+    Hot(HotArguments),
 }
 
 #[derive(Args)]
@@ -43,54 +45,78 @@ pub struct Arguments {
     pattern: String,
 }
 
-/// Error for nodes that can't tell which keys are hot, with their addresses.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "key accesses are not counted at {}: a node counts them only while its maxmemory-policy is volatile-lfu or \
-     allkeys-lfu. Set that on every node, let clients work for a minute, and run this again. Note that these \
-     policies evict keys once a maxmemory is reached",
-    .0.join(", ")
-)]
-pub struct Uncounted(Vec<String>);
+#[derive(Args)]
+pub struct HotArguments {
+    #[command(flatten)]
+    keys: Arguments,
+    /// What to rank the keys by [default: frequency if all nodes count it, or else time]
+    #[arg(long, value_enum)]
+    by: Option<Load>,
+    /// Measure time or traffic for this many seconds
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+}
 
-/// The measure by which keys are ranked.
+#[derive(Clone, Copy, ValueEnum)]
+enum Load {
+    /// Recent uses; requires an LFU maxmemory-policy
+    Frequency,
+    /// Microseconds that the nodes spend on a key's commands
+    Time,
+    /// Bytes of a key's requests and replies
+    Traffic,
+}
+
+/// Error for a ranking that the nodes can't make.
+#[derive(Debug, thiserror::Error)]
+pub enum Uncounted {
+    #[error(
+        "key accesses are not counted at {}: a node counts them only while its maxmemory-policy is volatile-lfu or \
+         allkeys-lfu. Use --by time or --by traffic, which work under any policy",
+        .0.join(", ")
+    )]
+    Accesses(Vec<String>),
+    #[error(
+        "time and traffic are measured for all databases together. Leave out --database, or use --by frequency, which \
+         needs an LFU maxmemory-policy"
+    )]
+    Databases,
+}
+
+/// How the numbers of keys are shown.
 struct Measure {
-    /// The command that tells it, without the key.
-    command: [&'static str; 2],
     /// Its name in JSON, and in capitals in the table.
     name: &'static str,
     shown: fn(u64) -> String,
 }
 
-const MEMORY: Measure = Measure {
-    command: ["MEMORY", "USAGE"],
+const BYTES: Measure = Measure {
     name: "bytes",
     shown: size,
 };
 const FREQUENCY: Measure = Measure {
-    command: ["OBJECT", "FREQ"],
     name: "frequency",
     shown: |count| count.to_string(),
 };
+const MICROSECONDS: Measure = Measure {
+    name: "microseconds",
+    ..FREQUENCY
+};
 
 pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> {
-    let (arguments, measure) = match &command {
-        Command::Big(arguments) => (arguments, MEMORY),
-        Command::Hot(arguments) => (arguments, FREQUENCY),
+    let arguments = match &command {
+        Command::Big(arguments) => arguments,
+        Command::Hot(arguments) => &arguments.keys,
     };
-    let target = &arguments.question.target;
-    let mut client = Client::connect(target)?;
+    let mut client = Client::connect(&arguments.question.target)?;
     let topology = Topology::ask(&mut client)?;
-    if matches!(command, Command::Hot(_)) {
-        check_counted(target, &mut client, &topology)?;
-    }
-    let search = Search {
-        command: measure.command,
-        pattern: &arguments.pattern,
-        database: arguments.database,
-        top: arguments.top,
+    let (ranking, measure) = match &command {
+        Command::Big(_) => (
+            rank_everywhere(["MEMORY", "USAGE"], arguments, client, &topology)?,
+            BYTES,
+        ),
+        Command::Hot(arguments) => rank_hot(arguments, client, &topology)?,
     };
-    let ranking = rank_everywhere(&search, target, client, &topology)?;
     if arguments.question.json {
         write_json(output, &as_json(&ranking, &measure))?;
     } else {
@@ -108,12 +134,55 @@ pub fn run(command: Command, output: &mut dyn Write) -> Result<ExitCode, Error> 
                 "skipped {skipped} keys that could not be read: {error}"
             )?;
         }
+        for (id, error) in &ranking.missing {
+            writeln!(
+                output,
+                "the load of node {} is not included: {error}",
+                short(id)
+            )?;
+        }
     }
-    Ok(exit_code(ranking.skipped == 0))
+    Ok(exit_code(
+        ranking.skipped == 0 && ranking.missing.is_empty(),
+    ))
 }
 
-/// Checks that all nodes that answer count the uses of keys.
-fn check_counted(target: &Target, client: &mut Client, topology: &Topology) -> Result<(), Error> {
+fn rank_hot(
+    HotArguments { keys, by, seconds }: &HotArguments,
+    mut client: Client,
+    topology: &Topology,
+) -> Result<(Ranking, Measure), Error> {
+    let target = &keys.question.target;
+    let uncounted = without_lfu(target, &mut client, topology)?;
+    let (metric, measure) = match (by, uncounted.is_empty()) {
+        (Some(Load::Frequency) | None, true) => {
+            return Ok((
+                rank_everywhere(["OBJECT", "FREQ"], keys, client, topology)?,
+                FREQUENCY,
+            ));
+        }
+        (Some(Load::Frequency), false) => return Err(Uncounted::Accesses(uncounted).into()),
+        (Some(Load::Time) | None, _) => (["CPU", "by-cpu-time-us"], MICROSECONDS),
+        (Some(Load::Traffic), _) => (["NET", "by-net-bytes"], BYTES),
+    };
+    if keys.database.is_some() {
+        return Err(Uncounted::Databases.into());
+    }
+    let profile = Profile {
+        metric,
+        seconds: *seconds,
+        pattern: &keys.pattern,
+        top: keys.top,
+    };
+    Ok((profile.rank(target, &mut client, topology)?, measure))
+}
+
+/// Returns the addresses of the nodes that answer, and don't count the uses of keys.
+fn without_lfu(
+    target: &Target,
+    client: &mut Client,
+    topology: &Topology,
+) -> Result<Vec<String>, ClientError> {
     let answers = survey(target, client, topology, Info::ask_server)?;
     let mut uncounted = Vec::new();
     for (member, answer) in topology.members.iter().zip(answers) {
@@ -121,19 +190,38 @@ fn check_counted(target: &Target, client: &mut Client, topology: &Topology) -> R
             uncounted.push(member.address.clone());
         }
     }
-    match uncounted.is_empty() {
-        true => Ok(()),
-        false => Err(Uncounted(uncounted).into()),
-    }
+    Ok(uncounted)
+}
+
+/// Returns whether any node that answers has the disk tier.
+fn has_disk_tier(
+    target: &Target,
+    client: &mut Client,
+    topology: &Topology,
+) -> Result<bool, ClientError> {
+    // A user who may not run `INFO` can still rank keys.
+    let ask = |client: &mut Client| {
+        Ok(Info::ask_server(client).is_ok_and(|it| it.number("disk_tier_enabled") > 0))
+    };
+    let answers = survey(target, client, topology, ask)?;
+    Ok(answers.contains(&Some(Ok(true))))
 }
 
 /// Ranks all keys: through any one node, or with `redirect moved` through each live member.
 fn rank_everywhere(
-    search: &Search<'_>,
-    target: &Target,
+    command: [&'static str; 2],
+    arguments: &Arguments,
     mut client: Client,
     topology: &Topology,
 ) -> Result<Ranking, ClientError> {
+    let target = &arguments.question.target;
+    let search = Search {
+        command,
+        pattern: &arguments.pattern,
+        database: arguments.database,
+        top: arguments.top,
+        has_disk_tier: has_disk_tier(target, &mut client, topology)?,
+    };
     let is_shared = topology.members.len() > 1
         && Info::ask_settings(&mut client, &["redirect"])?.text("redirect") == "moved";
     if !is_shared {
@@ -164,7 +252,7 @@ fn as_table(ranking: &Ranking, measure: &Measure) -> Table {
             (measure.shown)(key.score),
             key.kind.clone().unwrap_or("-".to_owned()),
             key.length.map_or("-".to_owned(), |it| it.to_string()),
-            key.database.to_string(),
+            key.database.map_or("-".to_owned(), |it| it.to_string()),
             format!("\"{}\"", escaped(&key.name)),
         ]);
     }
@@ -181,7 +269,10 @@ fn as_json(ranking: &Ranking, measure: &Measure) -> Value {
             measure.name: key.score,
         })
     };
+    let missing = ranking.missing.iter();
+    let missing = missing.map(|(id, error)| json!({"node": id, "error": error}));
     json!({
+        "missing": missing.collect::<Value>(),
         "keys": ranking.keys.iter().map(key).collect::<Value>(),
         "measured": ranking.measured,
         "skipped": ranking.skipped,

@@ -23,19 +23,23 @@ pub struct Search<'a> {
     pub database: Option<u16>,
     /// Number of keys to keep.
     pub top: usize,
+    /// Whether values may be on disk. Counting the elements of a collection would load it.
+    pub has_disk_tier: bool,
 }
 
 /// A key among the highest.
+#[derive(Default)]
 pub struct Key {
     pub name: Vec<u8>,
-    pub database: u16,
+    /// `None` if the measure does not tell databases apart.
+    pub database: Option<u16>,
     pub score: u64,
     /// Its type; `None` if it is gone by the end of the walk.
     pub kind: Option<String>,
     /// Bytes of a string, or elements of a collection.
     pub length: Option<i64>,
     /// Index of the connection that found it.
-    share: usize,
+    pub share: usize,
 }
 
 /// Result of a search.
@@ -49,6 +53,8 @@ pub struct Ranking {
     pub skipped: usize,
     /// The last of these errors.
     pub last_error: Option<String>,
+    /// The nodes that have not measured, each with the reason.
+    pub missing: Vec<(String, String)>,
 }
 
 impl Search<'_> {
@@ -87,7 +93,7 @@ impl Search<'_> {
         progress.end();
         walked?;
         for key in &mut ranking.keys {
-            describe(&mut clients[key.share], key)?;
+            describe(&mut clients[key.share], key, self.has_disk_tier)?;
         }
         Ok(ranking)
     }
@@ -130,7 +136,7 @@ impl Search<'_> {
                     ranking.measured += 1;
                     ranking.keys.push(Key {
                         name: name.to_vec(),
-                        database,
+                        database: Some(database),
                         score: data.unsigned_abs(),
                         kind: None,
                         length: None,
@@ -188,8 +194,8 @@ pub fn read_batch(answer: &Frame) -> Option<(String, Vec<&[u8]>)> {
 }
 
 /// Asks for the type and the length of a key. They stay unknown if it has changed or can't be read any more.
-fn describe(client: &mut Client, key: &mut Key) -> Result<(), ClientError> {
-    select(client, key.database)?;
+fn describe(client: &mut Client, key: &mut Key, has_disk_tier: bool) -> Result<(), ClientError> {
+    key.database.map_or(Ok(()), |it| select(client, it))?;
     // Asking for the length would otherwise count as a use.
     let no_touch = ["CLIENT", "NO-TOUCH", "ON"].map(str::as_bytes).to_vec();
     let answers = client.call_all(&[no_touch, vec![b"TYPE", &key.name]])?;
@@ -210,8 +216,10 @@ fn describe(client: &mut Client, key: &mut Key) -> Result<(), ClientError> {
             return Ok(());
         }
     };
-    let answers = client.call_all(&[vec![command.as_bytes(), &key.name]])?;
     key.kind = Some(kind.to_owned());
-    key.length = answers.first().and_then(integer);
+    if kind == "string" || !has_disk_tier {
+        let answers = client.call_all(&[vec![command.as_bytes(), &key.name]])?;
+        key.length = answers.first().and_then(integer);
+    }
     Ok(())
 }

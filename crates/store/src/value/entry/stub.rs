@@ -101,6 +101,15 @@ impl Entry {
         }
     }
 
+    /// The part of [`Entry::value_bytes`] that is on disk.
+    pub fn cold_value_bytes(&self) -> usize {
+        match self.missing() {
+            Some(_) => self.value_bytes(),
+            None if self.is_stub() => 0,
+            None => self.cold_page_bytes(),
+        }
+    }
+
     /// [`Entry::value`] of a stub.
     #[cold]
     pub(super) fn loaded_text(&self) -> &[u8] {
