@@ -58,7 +58,9 @@ fn check_client_of(cluster: &Cluster, node: usize, nodes: &mut [Connection]) {
 
     client.expect_ok(&format!("SET {key} {large}"));
     client.pipeline(&[vec!["MULTI"], vec!["APPEND", &key, &large], vec!["EXEC"]]);
-    let script = "redis.call('STRLEN', KEYS[1]) return redis.call('GET', ARGV[1])";
+    // It takes so long that a leader starts it over on another thread.
+    let script = "redis.call('STRLEN', KEYS[1]) local denied = redis.pcall('GET', ARGV[1]) \
+        for i = 1, 1000000 do end return denied";
     let denied = client.call(&["EVAL", script, "1", &key, &name]);
     assert!(denied.is_error("ERR ACL failure"), "{denied}");
 
@@ -71,9 +73,9 @@ fn check_client_of(cluster: &Cluster, node: usize, nodes: &mut [Connection]) {
         assert_eq!(entries, once, "{command}");
     }
     let denials = nodes.iter_mut().flat_map(|it| it.run("ACL LOG").items());
-    let denials = denials.flat_map(|it| it.items()).map(|it| it.text());
+    let denials = denials.map(|it| Vec::from_iter(it.items().iter().map(Reply::text)).join(" "));
     let own = Vec::from_iter(denials.filter(|it| it.contains(&format!(" name={name} "))));
-    assert_eq!(own.len(), 1, "{own:?}");
+    assert!(own.len() == 1 && own[0].starts_with("count 1 "), "{own:?}");
     assert!(own[0].contains(&format!(" addr={address} ")), "{own:?}");
     assert!(own[0].contains(" user=app "), "{own:?}");
     for (index, monitor) in monitors.iter_mut().enumerate() {
@@ -108,7 +110,7 @@ fn a_full_node_is_examined_and_avoided_while_another_has_room() {
         assert_eq!(code, 0, "{listed}");
         assert!(column(&listed["clients"], "name").contains(&"leaky".into()));
         let (_, status) = report(&cluster, through, "cluster status");
-        assert_eq!(status["state"], "ok", "{status}");
+        assert_eq!(column(&status["nodes"], "unwritable"), [0, 0, 0]);
         let checks = column(&report(&cluster, through, "doctor").1["findings"], "check");
         assert!(checks.contains(&"connections".into()), "{checks:?}");
     }

@@ -14,6 +14,8 @@ pub use table::COMMANDS;
 
 fn start(call: &mut Control<'_, '_>) -> CommandResult {
     let plan = plan::parse(call)?;
+    // The periodic check may not have come yet.
+    call.node.hot_keys.stop_if_due(call.now_ms);
     let started = call.node.hot_keys.start(plan, call.now_ms);
     started.map_err(|_| CommandError::err("hotkey tracking session already in progress"))?;
     call.reply.ok();

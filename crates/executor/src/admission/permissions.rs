@@ -118,7 +118,9 @@ pub(super) fn refuse(
         _ if !(command.spec.logs_denials)(&node.config.load()) => return denial.error(),
         _ => (context(session), denial.error()),
     };
-    note(node, session, command, request, denied, context);
+    if !session.request.is_admitted_again {
+        note(node, session, command, request, denied, context);
+    }
     error
 }
 

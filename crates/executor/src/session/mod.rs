@@ -99,6 +99,8 @@ pub struct RequestState {
     pub needs_latest: bool,
     /// Whether it is a script that monitors have seen.
     pub is_shown: bool,
+    /// Whether an earlier attempt has come past the command of its script or transaction that is being admitted.
+    pub is_admitted_again: bool,
     /// Whether it has waited for a long command.
     pub has_given_way: bool,
     /// Number of times that it has waited for a large record of another client.

@@ -309,14 +309,24 @@ impl<'u> ClientTransaction<'u> {
     }
 
     /// Checks that a command may be executed next.
-    pub fn admit(&self, command: &Command, request: Request<'_>, source: Source) -> CommandResult {
-        let delay = admit(
+    pub fn admit(
+        &mut self,
+        command: &Command,
+        request: Request<'_>,
+        source: Source,
+    ) -> CommandResult {
+        let counted = self.session.outstanding.loads.request.counted;
+        self.session.request.is_admitted_again = self.commands < counted;
+        let admitted = admit(
             self.node,
             self.session,
             (command, request),
             self.batch,
             source,
-        )?;
+        );
+        self.session.request.is_admitted_again = false;
+        // A refused command has a number too, so that a restart does not log it again.
+        let delay = admitted.inspect_err(|_| self.commands = self.commands.saturating_add(1))?;
         debug_assert!(delay.is_none());
         Ok(())
     }
