@@ -367,7 +367,7 @@ impl Context<'_> {
             return Outcome::Later(Delay::Leader);
         } else if spec.flags.contains(Flags::BLOCKING) {
             let reply = blocking::park_elsewhere(node, session, request, peer, self.batch.epoch());
-            return Outcome::Deferred(self.defer(call, reply).forwarded());
+            return Outcome::Deferred(self.defer(call, reply));
         } else {
             // Once it is sent, the lines of its commands may arrive.
             statistics::show_script(node, session, spec, request);

@@ -396,12 +396,6 @@ impl Pending {
         self
     }
 
-    /// Notes that another node executes the command, and so knows whether it is slow.
-    pub(crate) fn forwarded(mut self) -> Self {
-        self.is_timed = false;
-        self
-    }
-
     /// Returns the phase that the wait for the reply belongs to; `None` if the client has asked for it, as with `BLPOP`
     /// and `WAIT`.
     pub fn phase(&self) -> Option<Phase> {
