@@ -93,7 +93,7 @@ impl Sender {
 fn put_text(text: &[u8], out: &mut Vec<u8>) {
     let length = u8::try_from(text.len()).unwrap_or(u8::MAX);
     out.push(length);
-    out.extend_from_slice(&text[..length.into()]);
+    out.extend_from_slice(&text[..usize::from(length)]);
 }
 
 fn take_text<'a>(fields: &mut Fields<'a>) -> Option<&'a [u8]> {

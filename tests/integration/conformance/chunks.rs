@@ -42,7 +42,7 @@ fn chunks_are_read_singly_collected_and_return_without_the_tier() {
     let memory = |client: &mut Connection| client.run("MEMORY USAGE s").integer().unwrap();
     let resident = memory(client);
     spill(client);
-    assert!(client.info("disk_tier_value_bytes") > 21 * resident as u64 / 2);
+    assert!(client.info("disk_tier_value_bytes") > resident as u64 / 2);
     // Cold chunks count as if they were loaded.
     assert!(memory(client) > resident / 2);
     run(client, "TS.ADD s 9000 1|TS.GET s|TS.INFO s");

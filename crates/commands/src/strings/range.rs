@@ -42,10 +42,10 @@ pub fn strlen(call: &mut Call<'_, '_>) -> CommandResult {
     let key = call.request.arg(1);
     let entry = string_of(call.transaction.get(call.database, key))?;
     // A stub knows the length of a cold value, but not of a lost one.
-    if entry.is_some_and(|it| it.is_damaged()) {
+    if entry.is_some_and(Entry::is_damaged) {
         return Err(unreadable(key, ColdError::Damaged));
     }
-    let length = entry.map_or(0, |entry| entry.value_bytes());
+    let length = entry.map_or(0, Entry::value_bytes);
     call.reply.integer(length as i64);
     Ok(())
 }

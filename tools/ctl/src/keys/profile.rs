@@ -76,7 +76,7 @@ impl Profile<'_> {
         let report = list(&answer).and_then(<[Frame]>::first);
         let keys = report.and_then(|it| list(field(it, self.metric[1])?));
         let pair = |[name, load]: &[Frame; 2]| match name {
-            Frame::BlobString { data, .. } => Some((data.to_vec(), integer(load)?.unsigned_abs())),
+            Frame::BlobString { data, .. } => Some((data.clone(), integer(load)?.unsigned_abs())),
             _ => None,
         };
         let pairs = keys.and_then(|it| it.as_chunks::<2>().0.iter().map(pair).collect());
