@@ -463,8 +463,6 @@ pub(crate) static ELSEWHERE: &[Parameter] = elsewhere! {
         "the server would start without this file's data: load it with 'coterie-ctl import'";
     "tls-expected-peer-name" = &[""], Live =>
         "the names in other nodes' certificates would not be checked against it: use 'tls-cluster-server-names'";
-    "json-auto-create-deep-paths" = &["no"], Live =>
-        "writes below a missing object would have no effect: create the object first";
     "search-default-scorer" = &["BM25STD"], Live =>
         "results would be ranked in another way: give queries the option SCORER";
     "search-ext-load" = &[""], AtStart =>

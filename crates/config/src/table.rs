@@ -442,6 +442,10 @@ parameters! {
         /// Number of sub-filters at which a cuckoo filter refuses further items.
         cf_max_expansions: u32 = "32", integer(1, 65536), ClusterWide;
     }
+    "JSON" {
+        /// Let JSON writes create the missing objects and members that their paths name.
+        json_auto_create_deep_paths: bool = "no", Kind::Bool, ClusterWide;
+    }
     "Search" {
         /// Milliseconds that a query may take, including its wait for an index that is being built; 0 is no limit. The
         /// query's option TIMEOUT overrides it.

@@ -43,6 +43,7 @@ impl Key {
             documents: self,
             reply,
             budget,
+            creates_paths: false,
         })
         .unwrap();
         let Change::Edit(edit) = &writes[0].change else {

@@ -71,6 +71,21 @@ fn run_on(
     keys: impl Iterator<Item = usize>,
     handler: Handler,
 ) -> CommandResult {
+    execute(call, keys, handler, false)
+}
+
+/// Executes a write that may create missing members. Only such commands pay for reading the setting.
+fn run_creating(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
+    let creates_paths = call.node.config.load().json_auto_create_deep_paths;
+    execute(call, 1..2, handler, creates_paths)
+}
+
+fn execute(
+    call: &mut Call<'_, '_>,
+    keys: impl Iterator<Item = usize>,
+    handler: Handler,
+    creates_paths: bool,
+) -> CommandResult {
     let request = call.request;
     for key in keys {
         // This counts the hit or miss and the use of the key, which `find` does not.
@@ -100,6 +115,7 @@ fn run_on(
         documents: &documents,
         reply: call.reply,
         budget: &budget,
+        creates_paths,
     });
     budget.release_copies();
     if let Some(refusal) = documents
@@ -146,7 +162,9 @@ fn mget(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 fn mset(call: &mut Call<'_, '_>) -> CommandResult {
-    run_on(call, (1..call.request.len()).step_by(3), commands::mset)
+    let keys = (1..call.request.len()).step_by(3);
+    let creates_paths = call.node.config.load().json_auto_create_deep_paths;
+    execute(call, keys, commands::mset, creates_paths)
 }
 
 fn debug_help(call: &mut Control<'_, '_>) -> CommandResult {

@@ -7,7 +7,7 @@ use coterie_executor::spec::{
 use coterie_feeds::redis_replication::valkey_json;
 use coterie_json::commands;
 
-use super::{debug_help, mget, mset, run, run_on};
+use super::{debug_help, mget, mset, run, run_creating, run_on};
 
 const PATH: Argument = string("path");
 const KEY_AND_PATH: &[Argument] = &[KEY, PATH.optional()];
@@ -65,7 +65,9 @@ const DEBUG: &[CommandSpec] = &[
 /// The JSON commands.
 pub static COMMANDS: &[CommandSpec] = &[
     command("json.arrappend", -3, JSON)
-        .handler(Handler::Data(|call| run(call, commands::arrappend)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::arrappend)
+        }))
         .summary("Appends values to the arrays at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
@@ -82,7 +84,9 @@ pub static COMMANDS: &[CommandSpec] = &[
             block("range", &[START, STOP.optional()]).optional(),
         ]),
     command("json.arrinsert", -5, JSON)
-        .handler(Handler::Data(|call| run(call, commands::arrinsert)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::arrinsert)
+        }))
         .summary("Inserts values before an index of the arrays at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
@@ -145,7 +149,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             PATH.zero_or_more(),
         ]),
     command("json.merge", -4, JSON)
-        .handler(Handler::Data(|call| run(call, commands::merge)))
+        .handler(Handler::Data(|call| run_creating(call, commands::merge)))
         .summary("Applies a merge patch (RFC 7396) to the values at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
@@ -165,7 +169,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::range(KeyFlags::EXCHANGES, 1, -1, 3)])
         .arguments(&[block("triplet", &[KEY, PATH, VALUE]).multiple()]),
     command("json.numincrby", 4, JSON)
-        .handler(Handler::Data(|call| run(call, commands::numincrby)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::numincrby)
+        }))
         .summary("Adds to the numbers at a path.")
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
@@ -201,13 +207,15 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .arguments(KEY_AND_PATH),
     command("json.set", -4, JSON)
-        .handler(Handler::Data(|call| run(call, commands::set)))
+        .handler(Handler::Data(|call| run_creating(call, commands::set)))
         .summary("Creates a document, replaces the values at a path, or adds a member.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .arguments(&[KEY, PATH, VALUE, CONDITION, PRECISION]),
     command("json.strappend", -3, JSON)
-        .handler(Handler::Data(|call| run(call, commands::strappend)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::strappend)
+        }))
         .summary("Appends to the strings at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])

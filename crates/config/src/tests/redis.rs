@@ -104,7 +104,6 @@ fn what_is_not_there_is_refused_with_another_way() {
             "tls-expected-peer-name node.example",
             "tls-cluster-server-names",
         ),
-        ("json-auto-create-deep-paths yes", "create the object"),
         ("min-replicas-to-write 1", "write-quorum"),
         ("stream-idmp-duration 600", "XCFGSET"),
         ("sentinel monitor a 192.0.2.1 6379 2", "Sentinel"),

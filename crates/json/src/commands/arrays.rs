@@ -14,7 +14,7 @@ use crate::path::position;
 
 /// `JSON.ARRAPPEND key path value [value ...]`
 pub fn arrappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
-    insert(call, 3, (Some, Order::AsFound), "json.arrappend")
+    insert(call, 3, (Some, Order::AsFound, true), "json.arrappend")
 }
 
 /// `JSON.ARRINSERT key path index value [value ...]`
@@ -24,14 +24,19 @@ pub fn arrinsert<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         Ok(index) => (index <= length).then_some(index),
         Err(_) => length.checked_add_signed(index as isize),
     };
-    insert(call, 4, (offset, Order::InnerFirst), "json.arrinsert")
+    insert(
+        call,
+        4,
+        (offset, Order::InnerFirst, index == 0),
+        "json.arrinsert",
+    )
 }
 
 /// Inserts the arguments from `first` on, at an offset that depends on the length of the array.
 fn insert<'a>(
     call: &mut Call<'a, '_, '_>,
     first: usize,
-    (offset, order): (impl Fn(usize) -> Option<usize>, Order),
+    (offset, order, may_create): (impl Fn(usize) -> Option<usize>, Order, bool),
     event: &'static str,
 ) -> Outcome<'a> {
     if call.request.len() <= first {
@@ -48,21 +53,23 @@ fn insert<'a>(
     open.close_array(call.request.len() - first, &mut values);
     let inserted = Array::packed(&values);
     let added = |old: Node<'_>| old.as_array().map(|_| values.len());
-    let (lengths, change) = call.extend_each(2, order, added, |editor, location, node| {
-        let Some(length) = node.as_array().map(Array::len) else {
-            return Ok(None);
-        };
-        let offset = offset(length).ok_or(Error::OutOfBounds)?;
-        editor.push(
-            location,
-            Action::Splice {
-                offset,
-                removed: 0,
-                inserted,
-            },
-        )?;
-        Ok(Some(length + inserted.len()))
-    })?;
+    let empty = may_create.then_some(Node::Array(Array::EMPTY));
+    let (lengths, change) =
+        call.extend_each((2, empty), order, added, |editor, location, node| {
+            let Some(length) = node.as_array().map(Array::len) else {
+                return Ok(None);
+            };
+            let offset = offset(length).ok_or(Error::OutOfBounds)?;
+            editor.push(
+                location,
+                Action::Splice {
+                    offset,
+                    removed: 0,
+                    inserted,
+                },
+            )?;
+            Ok(Some(length + inserted.len()))
+        })?;
     call.reply_lengths(2, lengths, Error::NoArray)?;
     call.writes(change, event)
 }

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use coterie_types::Value;
 
+use super::create::Leaf;
 use super::{Call, Change, Error, Growth, write_count};
 use crate::budget::{Budget, Exhausted};
 use crate::document::Document;
@@ -87,6 +88,10 @@ impl<'b> Editor<'b> {
         Ok(())
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.edit.is_empty()
+    }
+
     pub fn finish(self) -> Option<Change> {
         (!self.edit.is_empty()).then_some(Change::Edit(self.edit))
     }
@@ -115,7 +120,7 @@ pub fn outermost(mut matches: Vec<Match<'_>>) -> Vec<Match<'_>> {
 }
 
 /// Returns whether a location is one of some others, or lies inside or around one.
-fn overlaps(location: Location<'_>, others: &BTreeSet<&[u8]>) -> bool {
+pub fn overlaps(location: Location<'_>, others: &BTreeSet<&[u8]>) -> bool {
     // None of the others lies inside another, so only the two neighbours can overlap.
     let before = others
         .range::<[u8], _>((Bound::Unbounded, Bound::Included(location.0)))
@@ -138,25 +143,27 @@ pub enum Order {
     InnerFirst,
 }
 
-/// Lets a function edit the matches of a path in turn. It sees the earlier edits.
+/// Lets a function edit the matches of a path in turn. It sees the earlier edits, also those that the editor has already.
 pub fn edit_matches<T>(
     document: &Document,
     (path, matches, order): (&Path, &[Match<'_>], Order),
-    budget: &Budget,
+    mut editor: Editor<'_>,
     mut edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
 ) -> Result<Edited<T>, Error> {
+    let budget = editor.budget;
     budget.reserve(matches.len() * size_of::<(usize, &Match<'_>, Option<T>)>())?;
     let mut turns = Vec::from_iter(matches.iter().enumerate());
     if order == Order::InnerFirst {
         turns.sort_by(|left, right| left.1.location().edit_order(right.1.location()));
     }
-    let (mut editor, mut results) = (
-        Editor::new(document, budget),
-        Vec::from_iter(matches.iter().map(|_| None)),
-    );
+    let mut results = Vec::from_iter(matches.iter().map(|_| None));
     // The copy is made, and brought up to date, only when a match overlaps an edit that it lacks.
     let (mut copy, mut applied_bytes, mut unapplied) = (None, 0, BTreeSet::new());
     let may_overlap = path.may_overlap();
+    if may_overlap && !editor.is_empty() {
+        // The new members may lie inside any match.
+        unapplied.insert(&[][..]);
+    }
     for (turn, (position, found)) in turns.into_iter().enumerate() {
         let (location, start) = (found.location(), editor.edit.len());
         if may_overlap && overlaps(location, &unapplied) {
@@ -195,10 +202,14 @@ impl Call<'_, '_, '_> {
         for found in matches {
             total += growth(found.node)?;
         }
-        if total.written > DOCUMENT_BYTES_MAX {
+        self.allow(total)
+    }
+
+    pub(super) fn allow(&self, growth: Growth) -> Result<(), Error> {
+        if growth.written > DOCUMENT_BYTES_MAX {
             return Err(Error::TooLarge);
         }
-        Ok(self.documents.allow(total)?)
+        Ok(self.documents.allow(growth)?)
     }
 
     /// Edits all matches of the path in an argument, and makes none much larger.
@@ -208,23 +219,24 @@ impl Call<'_, '_, '_> {
         order: Order,
         edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
     ) -> Result<Edited<T>, Error> {
-        self.extend_each(path, order, |_| None, edit)
+        self.extend_each((path, None), order, |_| None, edit)
     }
 
-    /// Does the same for an edit that adds so many bytes to each match of the right type.
+    /// Does the same for an edit that adds so many bytes to each match of the right type. A match that is created begins as
+    /// `empty`.
     pub(super) fn extend_each<T>(
         &self,
-        path: usize,
+        (path, empty): (usize, Option<Node<'_>>),
         order: Order,
         added: impl Fn(Node<'_>) -> Option<usize>,
         edit: impl FnMut(&mut Editor<'_>, Location<'_>, Node<'_>) -> Result<Option<T>, Error>,
     ) -> Result<Edited<T>, Error> {
         let (document, path) = (self.existing_document()?, self.path(path)?);
-        let matches = path.locate(document.root(), self.budget)?;
+        let (matches, editor) = self.locate(document, &path, empty.map(Leaf::Empty))?;
         self.allow_growth(&matches, |old| {
             Ok(Growth::of(added(old).unwrap_or(0), None))
         })?;
-        edit_matches(document, (&path, &matches, order), self.budget, edit)
+        edit_matches(document, (&path, &matches, order), editor, edit)
     }
 
     /// Replies with the new length of each match, or with that of the last one if that argument is a legacy path.

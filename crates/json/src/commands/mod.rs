@@ -3,6 +3,7 @@
 //! The caller has checked the arity that `COMMAND` reports. After an error, it discards the reply.
 
 mod arrays;
+mod create;
 mod editor;
 mod error;
 mod inspect;
@@ -83,6 +84,8 @@ pub struct Call<'a, 'd, 'r> {
     pub documents: &'d dyn Documents,
     pub reply: &'d mut ReplyWriter<'r>,
     pub budget: &'d Budget,
+    /// Whether writes create the members that their paths name, as `json-auto-create-deep-paths` has it.
+    pub creates_paths: bool,
 }
 
 /// A change of a key, and the name of its keyspace event.

@@ -6,7 +6,7 @@ use super::editor::{Order, last};
 use super::read::write_number;
 use super::{Call, Error, Outcome};
 use crate::edit::Action;
-use crate::node::Node;
+use crate::node::{Node, Text};
 use crate::number::Number;
 use crate::packed;
 
@@ -18,6 +18,7 @@ pub fn numincrby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     calculate(
         call,
         (i64::checked_add, |left, right| left + right),
+        Some(Node::Number(Number::Integer(0))),
         "json.numincrby",
     )
 }
@@ -27,6 +28,7 @@ pub fn nummultby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     calculate(
         call,
         (i64::checked_mul, |left, right| left * right),
+        None,
         "json.nummultby",
     )
 }
@@ -34,35 +36,43 @@ pub fn nummultby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
 /// `JSON.NUMPOWBY key path number`
 pub fn numpowby<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     let power = |base: i64, exponent: i64| base.checked_pow(exponent.try_into().ok()?);
-    calculate(call, (power, f64::powf), "json.numpowby")
+    calculate(call, (power, f64::powf), None, "json.numpowby")
 }
 
+/// Replaces each number by a result. With `empty`, missing ones may be created as that.
 fn calculate<'a>(
     call: &mut Call<'a, '_, '_>,
     (of_integers, of_floats): Arithmetic,
+    empty: Option<Node<'_>>,
     event: &'static str,
 ) -> Outcome<'a> {
     // As in Redis, a bad operand is an error only if the path matches a number.
     let operand = call
         .operand(3)
         .and_then(|it| packed::read(&it).as_number().ok_or(Error::NotNumber));
-    let (results, change) = call.edit_each(2, Order::AsFound, |editor, location, node| {
-        let Node::Number(old) = node else {
-            return Ok(None);
-        };
-        let new = match (old, operand.clone()?) {
-            (Number::Integer(left), Number::Integer(right)) => {
-                Number::Integer(of_integers(left, right).ok_or(Error::Overflow)?)
-            }
-            (left, right) => match of_floats(left.to_f64(), right.to_f64()) {
-                result if result.is_finite() => Number::Float(result),
-                _ => return Err(Error::NotFinite),
-            },
-        };
-        editor
-            .replace(location, node, Node::Number(new))
-            .map(|()| Some(new))
-    })?;
+    let added = |_: Node<'_>| None;
+    let (results, change) = call.extend_each(
+        (2, empty),
+        Order::AsFound,
+        added,
+        |editor, location, node| {
+            let Node::Number(old) = node else {
+                return Ok(None);
+            };
+            let new = match (old, operand.clone()?) {
+                (Number::Integer(left), Number::Integer(right)) => {
+                    Number::Integer(of_integers(left, right).ok_or(Error::Overflow)?)
+                }
+                (left, right) => match of_floats(left.to_f64(), right.to_f64()) {
+                    result if result.is_finite() => Number::Float(result),
+                    _ => return Err(Error::NotFinite),
+                },
+            };
+            editor
+                .replace(location, node, Node::Number(new))
+                .map(|()| Some(new))
+        },
+    )?;
     match (call.reply.version(), call.has_legacy_path(2)) {
         (RespVersion::Resp3, _) => call.reply_each(results, write_number),
         (_, true) => call
@@ -108,8 +118,12 @@ pub fn strappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
     };
     let value = call.operand(value);
     let added = |old: Node<'_>| old.as_text().and(value.as_ref().ok()).map(Vec::len);
-    let (lengths, change) =
-        call.extend_each(path, Order::AsFound, added, |editor, location, node| {
+    let empty = Some(Node::String(Text::flat(b"")));
+    let (lengths, change) = call.extend_each(
+        (path, empty),
+        Order::AsFound,
+        added,
+        |editor, location, node| {
             let Node::String(old) = node else {
                 return Ok(None);
             };
@@ -123,7 +137,8 @@ pub fn strappend<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
                 },
             )?;
             Ok(Some(old.len() + suffix.len()))
-        })?;
+        },
+    )?;
     call.reply_lengths(path, lengths, Error::NoString)?;
     call.writes(change, "json.strappend")
 }

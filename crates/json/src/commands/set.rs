@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use coterie_types::Value;
 
+use super::create::Leaf;
 use super::editor::{Editor, Order, apply, edit_matches, outermost};
 use super::precision::Precision;
 use super::{Call, Change, Error, Growth, Outcome, Write};
@@ -74,16 +75,21 @@ pub fn mset<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         keys.extend(of_key.is_empty().then(|| call.request.arg(at)));
         of_key.push(at);
     }
-    let mut writes = Vec::with_capacity(keys.len());
+    let (mut writes, mut sets_all) = (Vec::with_capacity(keys.len()), true);
     for key in keys {
-        let change = change_to_set_all(call, call.document_of(key)?.cloned(), &places[key])?;
+        let document = call.document_of(key)?.cloned();
+        let change = change_to_set_all(call, document, &places[key], &mut sets_all)?;
         writes.extend(change.map(|change| Write {
             key,
             change,
             event: "json.mset",
         }));
     }
-    call.reply.ok();
+    // Redis 8.8 replies `OK` in any case.
+    match sets_all || !call.creates_paths {
+        true => call.reply.ok(),
+        false => call.reply.null(),
+    }
     Ok(writes)
 }
 
@@ -92,14 +98,20 @@ fn change_to_set_all(
     call: &Call<'_, '_, '_>,
     mut copy: Option<Document>,
     places: &[usize],
+    sets_all: &mut bool,
 ) -> Result<Option<Change>, Error> {
     let (mut edits, mut is_replaced) = (Vec::new(), false);
     for &at in places {
         let (value, path) = (call.value(at + 2)?, call.path(at + 1)?);
-        match (
-            change_to_set(call, copy.as_ref(), &path, value, Condition::Always)?,
-            &mut copy,
-        ) {
+        let change = match change_to_set(call, copy.as_ref(), &path, value, Condition::Always) {
+            // With this setting, Redis checks only the first path of a key before it writes.
+            Err(Error::NotSingular | Error::NoElement) if call.creates_paths && at != places[0] => {
+                None
+            }
+            change => change?,
+        };
+        *sets_all &= change.is_some();
+        match (change, &mut copy) {
             (only, _) if places.len() == 1 => return Ok(only),
             (Some(Change::Put(value)), _) => {
                 (copy, is_replaced) = (Some(Document::new(packed::read(&value))), true)
@@ -132,12 +144,26 @@ fn change_to_set(
     let document = match (document, path.is_root(), condition) {
         (None, _, Condition::IfPresent) | (Some(_), true, Condition::IfAbsent) => return Ok(None),
         (_, true, _) => return Ok(Some(Change::Put(value))),
-        (document, false, _) => document.ok_or(Error::NotAtRoot)?,
+        (None, false, _) => {
+            return Ok(Some(Change::Put(
+                call.new_document(path, packed::read(&value))?,
+            )));
+        }
+        (Some(document), false, _) => document,
     };
-    let (mut editor, value) = (Editor::new(document, call.budget), packed::read(&value));
-    let matches = outermost(path.locate(document.root(), call.budget)?);
+    let value = packed::read(&value);
+    let leaf = match condition {
+        Condition::Always => Some(Leaf::Replacing(value)),
+        Condition::IfAbsent => Some(Leaf::Added(value)),
+        Condition::IfPresent => None,
+    };
+    let (matches, mut editor) = call.locate(document, path, leaf)?;
+    let matches = outermost(matches);
     match (matches.is_empty(), condition) {
-        (false, Condition::IfAbsent) if !path.is_singular() => return Err(Error::NotSingular),
+        (false, Condition::IfAbsent) if !path.is_singular() && !call.creates_paths => {
+            return Err(Error::NotSingular);
+        }
+        (true, _) if !editor.is_empty() => {}
         (true, Condition::IfPresent) | (false, Condition::IfAbsent) => {}
         (true, _) => add_member(&mut editor, document, path, value)?,
         (false, _) => {
@@ -176,8 +202,15 @@ pub fn merge<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
         return Err(Error::Syntax);
     }
     let (document, encoded_patch, path) = (call.document()?, call.value(3)?, call.path(2)?);
-    let matches = document.map_or(Ok(Vec::new()), |it| path.locate(it.root(), call.budget))?;
-    let (Some(document), false) = (document, matches.is_empty()) else {
+    let patch = packed::read(&encoded_patch);
+    let leaf = match patch {
+        Node::Object(_) => Leaf::Added(patch),
+        _ => Leaf::Replacing(patch),
+    };
+    let located = document.map(|it| call.locate(it, &path, Some(leaf)));
+    let located = located.transpose()?;
+    let located = located.filter(|(matches, editor)| !matches.is_empty() || !editor.is_empty());
+    let Some((document, (matches, editor))) = document.zip(located) else {
         return set_and_reply(
             call,
             document,
@@ -186,12 +219,11 @@ pub fn merge<'a>(call: &mut Call<'a, '_, '_>) -> Outcome<'a> {
             "json.merge",
         );
     };
-    let patch = packed::read(&encoded_patch);
     call.allow_growth(&matches, |old| merge_growth(Some(old), patch, call.budget))?;
     let (_, change) = edit_matches(
         document,
-        (&path, &matches, Order::InnerFirst),
-        call.budget,
+        (&path, &matches, Order::AsFound),
+        editor,
         |editor, location, old| {
             merge_at(editor, &mut location.0.to_vec(), Some(old), patch).map(Some)
         },

@@ -15,7 +15,7 @@ pub use filter::equal;
 use function::Function;
 pub use parse::{PathError, is_legacy};
 pub use pattern::Patterns;
-pub use select::{Match, position};
+pub use select::{Match, children, position};
 
 /// A parsed path.
 #[derive(Clone, Debug)]
@@ -120,6 +120,21 @@ impl Path {
         self.segments
             .iter()
             .any(|it| it.is_recursive || it.selectors.len() > 1)
+    }
+
+    /// Splits off the single names at its end. Returns the rest, whether `..` precedes the names, and the names.
+    pub(crate) fn split_names(&self) -> (Path, bool, Vec<&str>) {
+        let (mut rest, mut is_recursive, mut names) = (&self.segments[..], false, Vec::new());
+        while !is_recursive
+            && let Some((last, before)) = rest.split_last()
+            && let [Selector::Name(name)] = &last.selectors[..]
+        {
+            names.push(name.as_str());
+            (rest, is_recursive) = (before, last.is_recursive);
+        }
+        names.reverse();
+        let segments = rest.to_vec();
+        (Path { segments, ..*self }, is_recursive, names)
     }
 
     /// Returns the path of the parent, and the name in it; `None` unless its last step is one name.

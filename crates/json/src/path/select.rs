@@ -233,7 +233,7 @@ pub fn position(index: i64, array: Array<'_>) -> usize {
         .unwrap_or_else(|_| array.len().saturating_sub(index.unsigned_abs() as usize))
 }
 
-fn children<'a>(
+pub fn children<'a>(
     node: Node<'a>,
     mut visit: impl FnMut(Step<'_>, Node<'a>) -> Result<(), Exhausted>,
 ) -> Result<(), Exhausted> {

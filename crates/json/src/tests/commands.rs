@@ -36,12 +36,83 @@ fn matches_that_overlap_see_each_other() {
             r#"MERGE k $..a {"b":1}"#,
             r#"{"a":{"a":{"b":1},"b":1}}"#,
         ),
+        (
+            r#"{"a":{"a":1}}"#,
+            r#"MERGE k $..a {"a":"b"}"#,
+            r#"{"a":{"a":{"a":"b"}}}"#,
+        ),
         ("{}", "MSET k $.a [] k $.b 1 k $.b 2", r#"{"a":[],"b":2}"#),
     ];
     for (before, command, after) in cases {
         let mut database = database(before);
         database.run(&Vec::from_iter(command.split(' '))).unwrap();
         assert_eq!(text(&database).unwrap(), after, "{command}");
+    }
+}
+
+#[test]
+fn missing_members_are_created_on_request() {
+    // The document, the command, its reply or error, and the document afterwards.
+    let cases = r#"
+        - | SET k $.a['b'] 1 | +OK | {"a":{"b":1}}
+        - | MERGE k a.b {"c":null} | +OK | {"a":{"b":{"c":null}}}
+        - | MSET k $.a.b 1 k $.a.c.d 2 | +OK | {"a":{"b":1,"c":{"d":2}}}
+        - | SET k $.a.b 1 XX | $-1 | -
+        - | SET k $..a 1 | NotAtRoot | -
+        - | SET k $.a[0] 1 | NotAtRoot | -
+        - | ARRAPPEND k $.a 1 | NoKey | -
+        {"a":{}} | SET k $.a.b.c 5 | +OK | {"a":{"b":{"c":5}}}
+        {"a":{}} | SET k $.a.b.c 5 XX | $-1 | {"a":{}}
+        {"a":1} | SET k $.a.b.c 5 | $-1 | {"a":1}
+        {"a":[]} | SET k $.a[0].b 5 | $-1 | {"a":[]}
+        {"a":[]} | SET k $.a[0] 5 | NoElement | {"a":[]}
+        [1] | SET k $.*.a 5 | NotSingular | [1]
+        {"a":1} | MSET k $.a.b 1 k $.c.d 2 k $.c[0] 3 | $-1 | {"a":1,"c":{"d":2}}
+        [{"n":1},{},2] | SET k $.*.n 5 | +OK | [{"n":5},{"n":5},2]
+        [{"n":1},{}] | SET k $.*.n 5 NX | +OK | [{"n":1},{"n":5}]
+        [{"n":1}] | SET k $.*.n 5 NX | $-1 | [{"n":1}]
+        {"a":{}} | SET k $..n 7 | +OK | {"a":{"n":7},"n":7}
+        {"a":{"a":{}},"b":{}} | SET k $..a.a 5 | +OK | {"a":{"a":5},"b":{"a":{"a":5}}}
+        {"a":{"a":{}}} | MERGE k $..a.a 5 | +OK | {"a":{"a":5}}
+        {"a":{}} | SET k $..a.a 5 | Expected("object") | {"a":{}}
+        {"a":{}} | SET k $..a.a {"a":1,"z":2} | +OK | {"a":{"a":{"a":{"a":1,"z":2},"z":2}}}
+        {"a":{}} | MERGE k $..a {"a":{"x":1}} | +OK | {"a":{"a":{"a":{"x":1},"x":1}}}
+        {"a":{}} | NUMINCRBY k $..a.a.b 5 | $5 [5,5] | {"a":{"a":{"b":5,"a":{"b":5}}}}
+        [{}] | NUMINCRBY k $[0,0].a.b 2 | $5 [2,4] | [{"a":{"b":4}}]
+        [{},{"n":""},{"n":1}] | NUMINCRBY k $.*.n 2 | $10 [2,null,3] | [{"n":2},{"n":""},{"n":3}]
+        {} | NUMINCRBY k $.a "x" | NotNumber | {}
+        {} | NUMMULTBY k $.a 2 | $2 [] | {}
+        {} | STRAPPEND k a.b "x" | :1 | {"a":{"b":"x"}}
+        {} | ARRAPPEND k $.a.b 1 2 | *1 :2 | {"a":{"b":[1,2]}}
+        {"a":[{}]} | ARRINSERT k $..a 0 1 | *2 :2 :1 | {"a":[1,{"a":[1]}]}
+        {} | ARRINSERT k $.a -1 1 | *0 | {}"#;
+    for case in cases.trim().lines() {
+        let [before, command, reply, after] = Vec::from_iter(case.trim().split(" | "))[..] else {
+            panic!("{case}");
+        };
+        let mut database = match before {
+            "-" => Database::default(),
+            _ => database(before),
+        };
+        database.creates_paths = true;
+        let got = match database.run(&Vec::from_iter(command.split(' '))) {
+            Ok(reply) => String::from_utf8(reply).unwrap().replace("\r\n", " "),
+            Err(error) => format!("{error:?}"),
+        };
+        assert_eq!(got.trim_end(), reply, "{case}");
+        assert_eq!(text(&database).as_deref().unwrap_or("-"), after, "{case}");
+    }
+}
+
+#[test]
+fn created_members_count_as_levels() {
+    for mut database in [Database::default(), database("{}")] {
+        database.creates_paths = true;
+        let mut set =
+            |levels| database.run(&["SET", "k", &format!("${}", ".a".repeat(levels)), "1"]);
+        assert_eq!(set(LEVELS_MAX + 1), Err(Error::TooDeep));
+        assert_eq!(set(10_000), Err(Error::TooDeep));
+        assert!(set(LEVELS_MAX).is_ok());
     }
 }
 

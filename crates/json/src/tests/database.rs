@@ -41,6 +41,7 @@ pub struct Database {
     pub documents: BTreeMap<Vec<u8>, Document>,
     pub version: RespVersion,
     pub is_shared: bool,
+    pub creates_paths: bool,
     /// The changes of the last command.
     pub changes: Vec<Change>,
 }
@@ -78,6 +79,7 @@ impl Database {
             } else {
                 Budget::full()
             },
+            creates_paths: self.creates_paths,
         })?;
         for write in writes {
             match &write.change {
