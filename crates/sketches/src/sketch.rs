@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use coterie_protocol::internal::Capability;
 use coterie_types::codec::Reader;
 use coterie_types::defragment::Defragment;
 use coterie_types::{
@@ -38,6 +39,16 @@ pub trait Header: Clone + PartialEq + Send + Sync + 'static {
 
     fn allocated_bytes(&self) -> usize {
         0
+    }
+
+    /// See [`Value::capability`].
+    fn capability(&self) -> Option<Capability> {
+        None
+    }
+
+    /// Returns the encoding that [`Header::to_rdb`] uses for it, and the oldest Redis that loads that.
+    fn oldest_rdb(&self) -> (u16, (u8, u8)) {
+        (Self::RDB_VERSION, (7, 0))
     }
 
     fn to_rdb(&self, array: &Pages) -> Vec<RdbField<'static>>;
@@ -119,6 +130,18 @@ impl<H: Header> Value for Sketch<H> {
 
     fn to_rdb(&self, _: RdbPlace<'_>) -> Vec<RdbField<'_>> {
         self.header.to_rdb(&self.array)
+    }
+
+    fn rdb_version(&self, _: RdbPlace<'_>) -> u16 {
+        self.header.oldest_rdb().0
+    }
+
+    fn oldest_redis(&self) -> Option<(u8, u8)> {
+        Some(self.header.oldest_rdb().1)
+    }
+
+    fn capability(&self) -> Option<Capability> {
+        self.header.capability()
     }
 
     /// A patch does not tell the items that have made it.

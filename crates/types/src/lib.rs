@@ -23,6 +23,7 @@ pub use coterie_base::defragment_fields;
 use chunks::Chunks;
 use codec::Writer;
 use command::{Call, Outcome};
+use coterie_protocol::internal::Capability;
 pub use cow_map::CowMap;
 use defragment::{Defragment, Defragmenter, Progress};
 pub use paged_vec::PagedVec;
@@ -152,6 +153,11 @@ pub trait Value: Any + Send + Sync {
     /// Returns the major and minor version of the oldest Redis that loads it, given its module; `None` if none does.
     fn oldest_redis(&self) -> Option<(u8, u8)> {
         Some((7, 0))
+    }
+
+    /// Returns what the cluster version must have before it is stored, if an earlier version of Coterie can't decode it.
+    fn capability(&self) -> Option<Capability> {
+        None
     }
 
     /// Estimates the nanoseconds that Redis' encoding takes, with any derived state that it includes. It takes constant time.

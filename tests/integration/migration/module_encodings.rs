@@ -2,7 +2,7 @@
 
 use coterie_rdb::{put_number, sign};
 
-use super::{file, first_start, has, import, module_id, run, server, signed};
+use super::{ctl, file, first_start, has, import, module_id, run, server, signed};
 
 /// Returns a module value. Its fields are integers, doubles with a point, or else strings.
 fn value(name: &str, version: u64, fields: &str) -> Vec<u8> {
@@ -64,18 +64,55 @@ fn documents_in_the_encodings_of_redisjson_1_and_2_0_are_read() {
 }
 
 #[test]
-fn a_count_min_sketch_with_a_cell_size_is_read_if_that_is_four() {
-    // One counter, whose bytes are "aaaa".
-    let sketch = |size| record("s", &value("CMSk-TYPE", 1, &format!("1 1 7 {size} aaaa")));
+fn count_min_sketches_keep_their_cell_size_and_leave_in_the_oldest_encoding() {
     let (server, mut client) = server();
-    for size in [1, 8] {
-        let error = import(&server, &file("REDIS0017", &[&sketch(size)]), "");
-        has(&error.unwrap_err(), "\"s\"");
+    let wrong = record("s", &value("CMSk-TYPE", 1, "1 1 7 3 aaa"));
+    has(
+        &import(&server, &file("REDIS0017", &[&wrong]), "").unwrap_err(),
+        "\"s\"",
+    );
+    for size in [4, 1, 2, 8] {
+        // One counter, all of whose bytes are "a".
+        let counter = "a".repeat(size);
+        let sketch = value("CMSk-TYPE", 1, &format!("1 1 7 {size} {counter}"));
+        client.expect_ok("FLUSHALL");
+        import(&server, &file("REDIS0017", &[&record("s", &sketch)]), "").unwrap();
+        let count = u64::from_le_bytes(*b"aaaaaaaa") >> (64 - 8 * size);
+        assert_eq!(run(&mut client, &["CMS.QUERY s item"]), count.to_string());
+        let (shown, saved) = match size {
+            4 => (String::new(), value("CMSk-TYPE", 0, "1 1 7 aaaa")),
+            _ => (format!(" cell_size {size}"), sketch),
+        };
+        assert_eq!(
+            run(&mut client, &["CMS.INFO s"]),
+            format!("width 1 depth 1 count 7{shown}")
+        );
+        assert!(client.run("DUMP s").bytes().unwrap()[1..].starts_with(&saved));
     }
-    import(&server, &file("REDIS0017", &[&sketch(4)]), "").unwrap();
-    let count = u32::from_le_bytes(*b"aaaa").to_string();
-    assert_eq!(run(&mut client, &["CMS.QUERY s item"]), count);
-    assert_eq!(run(&mut client, &["CMS.INFO s"]), "width 1 depth 1 count 7");
+    let folder = tempfile::tempdir().unwrap();
+    let export = |version| {
+        ctl(
+            folder.path(),
+            &server,
+            &format!("export out.rdb --for {version}"),
+        )
+    };
+    has(
+        &export("8.8").unwrap_err(),
+        "the key 's' of type CMSk-TYPE needs Redis 8.12",
+    );
+    export("8.12").unwrap();
+
+    client.expect_ok("CONFIG SET redis-version 8.12.0");
+    let lowered = [
+        "CMS.INITBYDIM usual 9 2",
+        "CMS.INCRBY usual a 5 a -2",
+        "CMS.INFO usual",
+    ];
+    assert_eq!(
+        run(&mut client, &lowered),
+        "width 9 depth 2 count 3 cell_size 4"
+    );
 }
 
 #[test]

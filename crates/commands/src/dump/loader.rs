@@ -7,10 +7,11 @@ use coterie_engine::{Moment, Scope, Transaction};
 use coterie_executor::call::bytes_max;
 use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
-use coterie_rdb::exact;
 use coterie_rdb::file::{FileError, Item, Key};
+use coterie_rdb::{AnyValue, exact};
 use coterie_store::effect::{Effect, StringEncoding};
 use coterie_store::partition::pinned::UnreadableKey;
+use coterie_store::value::module::Partial;
 use coterie_store::{PREFETCH_KEYS, Prefetch};
 
 use super::append::{Continuation, Mismatch, module_effect};
@@ -33,6 +34,10 @@ pub enum NotLoaded {
     NoRoom(NoRoom),
     #[error("the node is part of a cluster")]
     Clustered,
+    #[error(
+        "the previous version of Coterie can't read the key \"{0}\". Finalize the upgrade first"
+    )]
+    TooNew(String),
     #[error(transparent)]
     Part(#[from] Mismatch),
     #[error(transparent)]
@@ -132,7 +137,7 @@ impl<'n> KeyLoader<'n> {
                 && needed == 0
                 && transaction.changed_bytes() < RECORD_BYTES
             {
-                match put(&mut transaction, engine.log(), key)? {
+                match put(&mut transaction, self.node, key)? {
                     Put::Stored => group = rest,
                     Put::Expired => (group, self.expired) = (rest, self.expired + 1),
                     Put::Foreign(item) => {
@@ -149,7 +154,8 @@ impl<'n> KeyLoader<'n> {
 }
 
 /// Adds a key to the database of a transaction.
-fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
+fn put(transaction: &mut Transaction<'_>, node: &Node, key: &Key<'_>) -> Result<Put, NotLoaded> {
+    let log = node.engine.log();
     let (expire_at, now_ms) = (key.expires_at_ms, transaction.now_ms());
     if key.elements_before() > 0 {
         return put_part(transaction, log, key);
@@ -175,6 +181,12 @@ fn put(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Pu
                 .map_err(NotLoaded::Damaged);
         }
     };
+    if let AnyValue::Module(module) = &value
+        && let Some(capability) = Partial::split(&**module).1.capability()
+        && !node.may_write(capability)
+    {
+        return Err(NotLoaded::TooNew(key.name.escape_ascii().to_string()));
+    }
     let Some(value) = kept(value, now_ms, Incarnation::default()) else {
         return Ok(Put::Expired);
     };

@@ -289,6 +289,9 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
                 tag if tag != Partial::TAG && coterie_rdb::exact::is_head(payload) => {}
                 tag => call.allow_type(tag)?,
             }
+            if let Some(capability) = Partial::split(&**module).1.capability() {
+                call.node.require(capability)?;
+            }
             check_allocation(call.node, call.transaction, module.allocated_bytes())?;
             call.offload_policy
                 .allow_bytes(module.encoded_bytes_max())?;

@@ -10,13 +10,14 @@ use proptest::prelude::*;
 use super::{Client, handlers};
 
 /// For each type: a creation, an addition, and other commands.
-const SCRIPTS: [&str; 5] = [
+const SCRIPTS: [&str; 6] = [
     "BF.RESERVE k 0.01 2 EXPANSION 2; BF.INSERT k CAPACITY 5 ERROR 0.1 ITEMS a b c; BF.MADD k d e f g h; BF.MEXISTS k a z; \
      BF.INFO k; BF.DEBUG k; BF.SCANDUMP k 0; BF.SCANDUMP k 9; BF.LOADCHUNK k 3 ab",
     "CF.RESERVE k 4 BUCKETSIZE 2 EXPANSION 2; CF.INSERT k ITEMS a b c d e f; CF.DEL k a; CF.COUNT k b; CF.COMPACT k; \
      CF.INFO k; CF.SCANDUMP k 0; CF.SCANDUMP k 2; CF.LOADCHUNK k 3 ab",
     "CMS.INITBYDIM k 3 3; CMS.INCRBY k a 1 b 9; CMS.MERGE k 2 k k WEIGHTS 3 -1; CMS.QUERY k a; CMS.INFO k; \
      CMS.INITBYPROB other 0.1 0.1",
+    "CMS.INITBYDIM k 3 3 CELL_SIZE 8; CMS.INCRBY k a 5 b 9 a -2; CMS.MERGE k 2 k k WEIGHTS 3 -1; CMS.QUERY k a; CMS.INFO k",
     "TOPK.RESERVE k 3 2 2 0.9; TOPK.ADD k a bb ccc a; TOPK.INCRBY k longer 50; TOPK.LIST k WITHCOUNT; TOPK.COUNT k a; \
      TOPK.QUERY k a",
     "TDIGEST.CREATE k COMPRESSION 1; TDIGEST.ADD k 1 2 3 4 5 6 7 8 9; TDIGEST.QUANTILE k 0 0.5 1; TDIGEST.RANK k 3; \
@@ -119,7 +120,7 @@ proptest! {
         for script in SCRIPTS {
             let value = prepared(script).1;
             let (data_type, mut fields) = (value.data_type(), value.to_rdb(RdbPlace::default()));
-            let read = |fields: &[RdbField<'_>]| data_type.read_rdb(data_type.rdb_version(), fields);
+            let read = |fields: &[RdbField<'_>]| data_type.read_rdb(value.rdb_version(RdbPlace::default()), fields);
             let place = place % fields.len();
             assert_eq!(read(&fields).unwrap().to_rdb(RdbPlace::default()), fields);
             assert!(read(&fields[..place]).is_err());

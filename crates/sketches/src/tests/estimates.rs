@@ -24,6 +24,68 @@ fn a_sum_of_count_min_sketches_is_the_sketch_of_the_sums() {
 }
 
 #[test]
+fn counters_of_each_size_refuse_what_they_cannot_hold() {
+    const OVERFLOW: &str = "-CMS: INCRBY overflow";
+    for (size, max) in [(1, 255), (2, 65_535), (8, i64::MAX)] {
+        let (mut client, full) = (Client::new(), max.to_string());
+        for key in ["k", "sum"] {
+            client.run(&format!("CMS.INITBYDIM {key} 1001 3 CELL_SIZE {size}"));
+        }
+        assert_eq!(
+            client.run(&format!("CMS.INCRBY k a {max} a 1 b -1 a -{max} a -1")),
+            [
+                &full,
+                OVERFLOW,
+                "-CMS: INCRBY underflow",
+                "0",
+                "-CMS: INCRBY underflow"
+            ]
+        );
+        assert!(client.encoded("k") == client.encoded("sum"));
+        client.run("CMS.INCRBY k a 100 b 7");
+        client.run("CMS.MERGE sum 2 k k WEIGHTS 3 -1");
+        assert_eq!(client.run("CMS.QUERY sum a b c"), ["200", "14", "0"]);
+        assert_eq!(
+            client.run("CMS.INFO sum")[4..],
+            ["count", "214", "cell_size", &size.to_string()]
+        );
+        client.run("CMS.INITBYDIM usual 1001 3");
+        for (line, error) in [
+            (
+                &*format!("CMS.MERGE sum 1 k WEIGHTS {}", max / 100 + 1),
+                "CMS: MERGE overflow",
+            ),
+            ("CMS.MERGE sum 1 usual", "CMS: cell size is not equal"),
+            (
+                "CMS.INCRBY k a -9223372036854775808",
+                "CMS: invalid increment",
+            ),
+            (
+                "CMS.INITBYDIM new 1 1 CELL_SIZE 3",
+                "CMS: CELL_SIZE must be 1, 2, 4 or 8",
+            ),
+            ("CMS.INITBYPROB new .1 .1 SIZE 1", "CMS: unknown argument"),
+            (
+                "CMS.INITBYDIM new 1 1 CELL_SIZE",
+                "ERR wrong number of arguments",
+            ),
+        ] {
+            assert_eq!(client.call(line).unwrap_err().to_string(), error);
+        }
+    }
+}
+
+#[test]
+fn a_saturating_increment_is_not_repeated_by_redis_whose_versions_disagree_on_it() {
+    let mut client = Client::new();
+    client.run("CMS.INITBYDIM k 1 1");
+    client.run("CMS.INCRBY k a 4294967290");
+    assert!(client.0.writes.is_verbatim);
+    client.run("CMS.INCRBY k a 9");
+    assert!(!client.0.writes.is_verbatim);
+}
+
+#[test]
 fn a_top_k_list_finds_the_heavy_items() {
     let mut client = Client::new();
     client.run("TOPK.RESERVE k 5 200 4 0.9");
