@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 
@@ -46,10 +47,10 @@ impl Default for Summary {
     }
 }
 
-#[derive(Clone, Copy)]
+/// The options that apply to one field.
 pub(crate) struct Style {
-    pub highlights: bool,
-    pub summarizes: bool,
+    pub tags: Option<Arc<Tags>>,
+    pub summary: Option<Arc<Summary>>,
 }
 
 pub(crate) struct Snippets {
@@ -61,8 +62,6 @@ pub(crate) struct Snippets {
     /// The texts to change, by their columns or by their fields in a whole hash.
     pub in_columns: Vec<(usize, Style)>,
     pub in_hash: HashMap<Vec<u8>, Style>,
-    pub tags: Tags,
-    pub summary: Summary,
 }
 
 struct Word {
@@ -80,12 +79,11 @@ impl Snippets {
         });
         let own_language = || Language::parse(&row.get(self.language?)?.to_text()?);
         let writer = Writer {
-            options: self,
             terms: terms.zip(0..).collect(),
             language: own_language().unwrap_or(self.default_language),
             meter,
         };
-        for &(column, style) in &self.in_columns {
+        for &(column, ref style) in &self.in_columns {
             if let Some(Value::Text(text)) = row.get(column) {
                 let text = writer.rewrite(text, style)?;
                 meter.reserve(text.len())?;
@@ -95,7 +93,7 @@ impl Snippets {
         let mut hash = HashCopy::default();
         for (name, value) in row.hash.iter() {
             match self.in_hash.get(name) {
-                Some(&style) => hash.push(name, &writer.rewrite(value, style)?, meter)?,
+                Some(style) => hash.push(name, &writer.rewrite(value, style)?, meter)?,
                 None => hash.push(name, value, meter)?,
             }
         }
@@ -106,21 +104,19 @@ impl Snippets {
 
 /// Rewrites the texts of one document.
 struct Writer<'a> {
-    options: &'a Snippets,
     terms: HashMap<&'a [u8], usize>,
     language: Language,
     meter: &'a Meter<'a>,
 }
 
 impl Writer<'_> {
-    fn rewrite(&self, text: &[u8], style: Style) -> Result<Vec<u8>> {
+    fn rewrite(&self, text: &[u8], style: &Style) -> Result<Vec<u8>> {
         let (words, mut out) = (self.words(text)?, Vec::new());
-        if !style.summarizes {
+        let Some(summary) = &style.summary else {
             self.write(text, &words, 0..words.len(), style, &mut out)?;
             return Ok(out);
-        }
-        let summary = &self.options.summary;
-        let fragments = self.fragments(&words)?;
+        };
+        let fragments = self.fragments(&words, summary)?;
         if fragments.is_empty() {
             self.write(
                 text,
@@ -169,8 +165,7 @@ impl Writer<'_> {
     }
 
     /// Returns the words of the fragments with the most distinct terms, and then the most matches, in their order in the text.
-    fn fragments(&self, words: &[Word]) -> Result<Vec<Range<usize>>> {
-        let summary = &self.options.summary;
+    fn fragments(&self, words: &[Word], summary: &Summary) -> Result<Vec<Range<usize>>> {
         let mut spans = Vec::<Range<usize>>::new();
         for at in (0..words.len()).filter(|&at| words[at].term.is_some()) {
             match spans.last_mut() {
@@ -205,7 +200,7 @@ impl Writer<'_> {
         text: &[u8],
         words: &[Word],
         range: Range<usize>,
-        style: Style,
+        style: &Style,
         out: &mut Vec<u8>,
     ) -> Result<()> {
         let mut at = if range.start == 0 {
@@ -213,17 +208,16 @@ impl Writer<'_> {
         } else {
             words[range.start].place.start
         };
-        let Tags { open, close } = &self.options.tags;
-        let copy = |part: &[u8], out: &mut Vec<u8>| match style.summarizes {
+        let copy = |part: &[u8], out: &mut Vec<u8>| match style.summary.is_some() {
             true => self.append_in_one_line(part, out),
             false => self.append(part, out),
         };
         for Word { place, term } in &words[range.clone()] {
             copy(&text[at..place.start], out)?;
-            let is_marked = style.highlights && term.is_some();
-            self.append(if is_marked { open } else { b"" }, out)?;
+            let tags = style.tags.as_deref().filter(|_| term.is_some());
+            self.append(tags.map_or(&[][..], |it| &it.open), out)?;
             copy(&text[place.clone()], out)?;
-            self.append(if is_marked { close } else { b"" }, out)?;
+            self.append(tags.map_or(&[][..], |it| &it.close), out)?;
             at = place.end;
         }
         match range.end == words.len() {

@@ -1,5 +1,8 @@
 //! Parses `HIGHLIGHT` and `SUMMARIZE`, and finds the returned fields that they apply to.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use super::{Columns, Origin};
 use crate::args::{Args, property};
 use crate::content::Form;
@@ -10,22 +13,37 @@ use crate::pipeline::{Snippets, Style, Summary, Tags};
 /// A name in `RETURN`, and its column.
 pub(super) type Returned<'a> = (&'a [u8], usize);
 
-/// An option, with the places of the fields that it names; without any, it applies to all.
-struct Chosen<T> {
-    fields: Vec<usize>,
-    option: T,
+/// The options of all clauses of one kind. A later clause replaces an earlier one for the same fields.
+#[derive(Default)]
+struct Clauses<T> {
+    /// By the place of the field that they name.
+    named: BTreeMap<usize, Arc<T>>,
+    /// Those of a clause without `FIELDS`, for all other fields.
+    others: Option<Arc<T>>,
 }
 
-impl<T> Chosen<T> {
-    fn applies_to(chosen: &Option<Self>, field: usize) -> bool {
-        (chosen.as_ref()).is_some_and(|it| it.fields.is_empty() || it.fields.contains(&field))
+impl<T> Clauses<T> {
+    fn add(&mut self, fields: Vec<usize>, options: T) {
+        let options = Arc::new(options);
+        match fields.is_empty() {
+            true => self.others = Some(options),
+            false => (self.named).extend(fields.into_iter().map(|it| (it, options.clone()))),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.named.is_empty() && self.others.is_none()
+    }
+
+    fn of(&self, field: usize) -> Option<Arc<T>> {
+        self.named.get(&field).or(self.others.as_ref()).cloned()
     }
 }
 
 #[derive(Default)]
 pub(super) struct SnippetRequest {
-    highlight: Option<Chosen<Tags>>,
-    summarize: Option<Chosen<Summary>>,
+    highlight: Clauses<Tags>,
+    summarize: Clauses<Summary>,
 }
 
 impl SnippetRequest {
@@ -40,7 +58,7 @@ impl SnippetRequest {
             option.open = args.value("TAGS")?.to_vec();
             option.close = args.value("TAGS")?.to_vec();
         }
-        self.highlight = Some(Chosen { fields, option });
+        self.highlight.add(fields, option);
         Ok(())
     }
 
@@ -62,7 +80,7 @@ impl SnippetRequest {
                 break;
             }
         }
-        self.summarize = Some(Chosen { fields, option });
+        self.summarize.add(fields, option);
         Ok(())
     }
 
@@ -73,17 +91,18 @@ impl SnippetRequest {
         columns: &mut Columns<'_>,
         returned: Option<&[Returned<'_>]>,
     ) -> Result<Option<Snippets>> {
-        if self.highlight.is_none() && self.summarize.is_none() {
+        if self.highlight.is_empty() && self.summarize.is_empty() {
             return Ok(None);
         }
         check_support(definition, columns, returned.is_some())?;
         let style_of = |field: usize| {
             let style = Style {
-                highlights: Chosen::applies_to(&self.highlight, field),
-                summarizes: Chosen::applies_to(&self.summarize, field),
+                tags: self.highlight.of(field),
+                summary: self.summarize.of(field),
             };
-            (definition.fields[field].is_text() && (style.highlights || style.summarizes))
-                .then_some(style)
+            (definition.fields[field].is_text()
+                && (style.tags.is_some() || style.summary.is_some()))
+            .then_some(style)
         };
         let in_columns = Vec::from_iter((returned.unwrap_or_default().iter()).filter_map(
             |&(name, column)| Some((column, style_of(definition.place_or_identifier(name)?)?)),
@@ -99,8 +118,6 @@ impl SnippetRequest {
             default_language: definition.language,
             in_columns,
             in_hash,
-            tags: self.highlight.map(|it| it.option).unwrap_or_default(),
-            summary: self.summarize.map(|it| it.option).unwrap_or_default(),
         }))
     }
 }
@@ -128,8 +145,5 @@ fn parse_fields(args: &mut Args<'_>, definition: &Definition) -> Result<Vec<usiz
         let found = definition.place_or_identifier(property(name));
         found.ok_or_else(|| invalid!("Property `{}` is not in schema", shown(name)))
     };
-    let mut places = names.iter().map(place).collect::<Result<Vec<_>>>()?;
-    places.sort_unstable();
-    places.dedup();
-    Ok(places)
+    names.iter().map(place).collect()
 }

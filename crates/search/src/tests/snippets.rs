@@ -77,6 +77,38 @@ fn a_summary_has_the_best_fragments_in_their_order() {
 }
 
 #[test]
+fn each_clause_applies_to_its_own_fields() {
+    let store = Store::with("SCHEMA t TEXT u TEXT", &["a t `1 cat 2` u `3 cat 4`"]);
+    for (clauses, t, u) in [
+        (
+            "HIGHLIGHT FIELDS 1 t TAGS [ ] HIGHLIGHT FIELDS 1 u",
+            "1 [cat] 2",
+            "3 <b>cat</b> 4",
+        ),
+        (
+            "HIGHLIGHT FIELDS 1 t TAGS [ ] HIGHLIGHT TAGS ( )",
+            "1 [cat] 2",
+            "3 (cat) 4",
+        ),
+        (
+            "HIGHLIGHT FIELDS 2 t u TAGS [ ] HIGHLIGHT FIELDS 1 t TAGS ( )",
+            "1 (cat) 2",
+            "3 [cat] 4",
+        ),
+        (
+            "SUMMARIZE FIELDS 1 t LEN 1 SUMMARIZE FIELDS 1 u SEPARATOR | HIGHLIGHT FIELDS 1 u TAGS [ ]",
+            "cat... ",
+            "3 [cat] 4|",
+        ),
+    ] {
+        for returned in ["", "RETURN 2 t u "] {
+            let line = format!("cat {returned}{clauses}");
+            assert_eq!(first(&store, &line), json!(["t", t, "u", u]), "{line}");
+        }
+    }
+}
+
+#[test]
 fn a_document_is_split_in_its_own_language() {
     let store = Store::with(
         "LANGUAGE_FIELD l SCHEMA t TEXT",
