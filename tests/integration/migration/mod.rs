@@ -1,6 +1,7 @@
 //! Migration from and to servers that no package provides: later ones, and those with old modules or search modules.
 
 mod definitions;
+mod dialects;
 mod formats;
 mod large_values;
 mod later_files;

@@ -64,11 +64,15 @@ impl Source {
 
     /// Continues the stream, and waits until the replica has applied it.
     pub fn send(&self, bytes: &[u8]) {
+        self.write(bytes);
+        self.wait();
+    }
+
+    /// Continues the stream.
+    pub fn write(&self, bytes: &[u8]) {
         let mut state = self.state.lock().unwrap();
         state.sent += bytes.len();
         state.replica.as_mut().unwrap().write_all(bytes).unwrap();
-        drop(state);
-        self.wait();
     }
 
     fn wait(&self) {

@@ -7,6 +7,7 @@ use coterie_executor::admission::region::check_primary;
 use coterie_executor::metadata::agreed::Own;
 use coterie_executor::node::Node;
 use coterie_executor::{CommandError, Control, Deferred};
+use coterie_protocol::internal::Capability;
 
 use super::changed;
 use crate::acl;
@@ -37,6 +38,10 @@ fn entries<'n>(config: &Config, names: impl Iterator<Item = &'n [u8]>) -> Entrie
 /// Executes a `CONFIG SET` that names cluster-wide settings. Its other settings change once those are agreed.
 pub fn set(call: &Control<'_, '_>, pairs: &[(&[u8], &[u8])]) -> Result<Deferred, CommandError> {
     let wanted = changed(&call.node.config.load(), pairs)?;
+    if wanted.json_auto_create_deep_paths && !call.node.config.load().json_auto_create_deep_paths {
+        // A leader of the previous version would ignore it.
+        call.node.require(Capability::NewerRedis)?;
+    }
     let mut names = pairs.iter().map(|(name, _)| *name);
     let mut settings = entries(&wanted, names.clone());
     if settings.contains_key(&(Topic::Setting, CLUSTER_ENABLED.into())) && !wanted.cluster_enabled {

@@ -10,6 +10,7 @@ use coterie_executor::metadata::indexes::{Lexicon, SearchMetadata};
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::is_checkpoint_due;
 use coterie_feeds::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
+use coterie_feeds::redis_replication::dialect::Dialect;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use coterie_rdb::file::Item;
 use tokio::runtime::Runtime;
@@ -125,6 +126,7 @@ impl Load<'_> {
 
     fn add(&mut self, share: Share) {
         self.replay.is_of_valkey |= share.is_of_valkey;
+        self.replay.dialect = share.dialect.unwrap_or(self.replay.dialect);
         self.report.add(share.report);
         share.libraries.iter().for_each(|code| self.library(code));
         if let Some(search) = self.report.search.take() {
@@ -298,6 +300,8 @@ struct Share {
     libraries: Vec<Vec<u8>>,
     /// Whether they name Valkey as their writer.
     is_of_valkey: bool,
+    /// The dialect of the Redis that they name as their writer.
+    dialect: Option<Dialect>,
 }
 
 impl Share {
@@ -324,6 +328,9 @@ impl Share {
             match item {
                 Item::Library(code) => self.libraries.push(code.to_vec()),
                 Item::Aux { name, .. } if **name == *b"valkey-ver" => self.is_of_valkey = true,
+                Item::Aux { name, value } if **name == *b"redis-ver" => {
+                    self.dialect = Some(Dialect::of_snapshot(value));
+                }
                 other => self.report.note(other),
             }
         }

@@ -12,6 +12,7 @@ use coterie_executor::reply::{Replies, Status};
 use coterie_executor::session::Session;
 use coterie_executor::spec::{Categories, CommandSpec, Flags};
 use coterie_executor::{Pipeline, table};
+use coterie_feeds::redis_replication::dialect::Dialect;
 use coterie_feeds::redis_replication::list_move::ListMove;
 use coterie_feeds::redis_replication::{is_repeated_add, samples, valkey_json};
 use coterie_protocol::{DatabaseId, Request};
@@ -34,6 +35,8 @@ pub struct Replay<'n> {
     config: Arc<Config>,
     /// Whether the snapshot before the commands says that Valkey has written them.
     pub is_of_valkey: bool,
+    /// The dialect that the snapshot tells if Redis has written it.
+    pub dialect: Dialect,
 }
 
 impl<'n> Replay<'n> {
@@ -48,6 +51,7 @@ impl<'n> Replay<'n> {
             session: Session::new(client.into(), true),
             config: config.into(),
             is_of_valkey: false,
+            dialect: Dialect::default(),
         }
     }
 
@@ -84,7 +88,11 @@ impl<'n> Replay<'n> {
         self.node.engine.wait_for_memory().await;
         self.session.origin.database = database;
         let now_ms = self.time_for(spec, request, self.node.moment(&self.config).now_ms);
-        let translated = valkey_json::translate(request).filter(|_| self.is_of_valkey);
+        let translated = match self.is_of_valkey {
+            true => valkey_json::translate(request)
+                .or_else(|| Dialect::VALKEY.translate(request, self.node)),
+            false => self.dialect.translate(request, self.node),
+        };
         self.session.origin.internal = translated.is_some();
         let requests = [translated.unwrap_or_else(|| request.into())];
         let pipeline = Pipeline::new(&requests).replayed(&self.config, now_ms);

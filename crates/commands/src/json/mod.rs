@@ -1,5 +1,6 @@
 //! The JSON commands. The crate `coterie-json` decides what they reply and change, and this file gives it the keys.
 
+mod source;
 mod table;
 
 use std::cell::Cell;

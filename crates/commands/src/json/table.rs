@@ -4,10 +4,10 @@ use coterie_executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Parts, block,
     command, container, double, integer, one_of, string, word,
 };
-use coterie_feeds::redis_replication::valkey_json;
+use coterie_feeds::redis_replication::{dialect, valkey_json};
 use coterie_json::commands;
 
-use super::{debug_help, mget, mset, run, run_creating, run_on};
+use super::{debug_help, mget, mset, run, run_creating, run_on, source};
 
 const PATH: Argument = string("path");
 const KEY_AND_PATH: &[Argument] = &[KEY, PATH.optional()];
@@ -47,6 +47,20 @@ const FROM_VALKEY: CommandSpec = CommandSpec::NEW
     .since("8.0.0")
     .complexity("O(N), N being the size of what the path visits, returns or changes")
     .arguments(KEY_AND_PATH);
+
+const FROM_REDIS: CommandSpec = CommandSpec::NEW
+    .handler(Handler::Data(source::write))
+    .summary("Applies a JSON write of a source, which may have created missing members there.")
+    .flags(&[Flags::GROWS, Flags::NOSCRIPT, Flags::INTERNAL])
+    .group("json")
+    .since("8.12.0")
+    .complexity("O(N), N being the size of what the path visits, returns or changes")
+    .arguments(&[
+        string("setting"),
+        string("command"),
+        KEY,
+        string("argument").multiple(),
+    ]);
 
 const DEBUG: &[CommandSpec] = &[
     command("json.debug|help", 2, JSON)
@@ -132,6 +146,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
         .arguments(KEY_AND_PATH),
+    command(dialect::JSON_WRITE, -5, FROM_REDIS).keys(&[KeySpec::at(KeyFlags::EXCHANGES, 3)]),
+    command(dialect::JSON_MSET, -6, FROM_REDIS).keys(&[KeySpec::range(
+        KeyFlags::EXCHANGES,
+        3,
+        -1,
+        3,
+    )]),
     command(valkey_json::CLEAR, -2, FROM_VALKEY)
         .handler(Handler::Data(|call| run(call, commands::valkey_clear))),
     command(valkey_json::DEL, -2, FROM_VALKEY)

@@ -3,6 +3,7 @@
 //! The commands that start them are in `crates/commands/src/replicaof/` and `crates/commands/src/psync/`.
 
 pub mod definitions;
+pub mod dialect;
 pub mod inbound;
 pub mod list_move;
 pub mod losses;

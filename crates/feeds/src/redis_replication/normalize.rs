@@ -39,6 +39,10 @@ pub fn normalize(request: Request<'_>) -> Option<OwnedRequest> {
         Some(replace(request, 0, b"RESTORE"))
     } else if let Some((_, form)) = INDEX_CHANGES.iter().find(|it| is(unprefixed(name), it.0)) {
         Some(replace(request, 0, form.as_bytes()))
+    } else if is(name, "TOPK._ADD_SEEDED") {
+        without_seed(b"TOPK.ADD", request)
+    } else if is(name, "TOPK._INCRBY_SEEDED") {
+        without_seed(b"TOPK.INCRBY", request)
     } else if is(name, "LSET") {
         // Both servers use only the lower 32 bits of the index.
         let index = parse_i64(request.get(2)?).filter(|it| i32::try_from(*it).is_err())?;
@@ -71,6 +75,13 @@ fn replace(request: Request<'_>, index: usize, word: &[u8]) -> OwnedRequest {
     let mut words = Vec::from_iter(request.iter());
     words[index] = word;
     OwnedRequest::new(&words)
+}
+
+/// Redis 8.12 tells the seed of its random numbers. A top-k list here draws fewer of them, with the same distribution of counts.
+fn without_seed(name: &[u8], request: Request<'_>) -> Option<OwnedRequest> {
+    let mut unseeded = OwnedRequest::new(&[name, request.get(1)?]);
+    request.iter().skip(3).for_each(|word| unseeded.push(word));
+    Some(unseeded)
 }
 
 fn field_expiry(text: &[u8]) -> Option<String> {

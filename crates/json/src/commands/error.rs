@@ -59,6 +59,11 @@ pub enum Error {
     TooDeep,
     #[error("ERR a document, and a change of one, can take at most {DOCUMENT_BYTES_MAX} bytes")]
     TooLarge,
+    #[error(
+        "ERR its effect depends on json-auto-create-deep-paths at the source. Migrate from an RDB file, or replicate \
+         with the permission +config|get"
+    )]
+    Ambiguous,
     /// With [`Budget::short`](crate::Budget::short), the command may succeed on another thread.
     #[error("ERR {0}")]
     Exhausted(#[from] Exhausted),

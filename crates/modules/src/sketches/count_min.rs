@@ -87,6 +87,15 @@ pub static COMMANDS: &[CommandSpec] = &[
             SOURCES,
             integer("weight").after("WEIGHTS").zero_or_more(),
         ]),
+    command("coterie.checkedcmsincrby", -4, CommandSpec::NEW)
+        .handler(Handler::Data(|call| run(call, commands::checked_incrby)))
+        .summary("Applies a CMS.INCRBY of a source from Redis 8.12 on.")
+        .flags(&[Flags::GROWS, Flags::NOSCRIPT, Flags::INTERNAL])
+        .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
+        .group("cms")
+        .since("8.12.0")
+        .complexity(BY_ITEM)
+        .arguments(&[KEY, INCREMENTS]),
     command("cms.query", -3, COUNT_MIN)
         .handler(Handler::Data(|call| run(call, commands::query)))
         .summary("Estimates the counts of items in a count-min sketch.")

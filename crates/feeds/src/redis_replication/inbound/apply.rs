@@ -174,10 +174,7 @@ impl<'a> Applier<'a> {
             }
             let spec = vetted(change.request(), master)?;
             self.check_script(spec, master)?;
-            let change = match master.has_valkey_json {
-                Some(true) => valkey_json::translate(change.request()).unwrap_or(change),
-                _ => change,
-            };
+            let (spec, change) = self.translated(spec, change, master);
             if is_in_transaction && transaction::takes(spec, change.request()) {
                 known_database(database, self.node.engine.store().databases())?;
                 pending.transaction.push((database, change));
@@ -192,6 +189,25 @@ impl<'a> Applier<'a> {
             }
         }
         self.perform_all(&mut pending).await
+    }
+
+    /// Returns a command with the effect that a change has had at its master, and the row of that command.
+    fn translated(
+        &self,
+        spec: &'static CommandSpec,
+        change: OwnedRequest,
+        master: &Lookout,
+    ) -> (&'static CommandSpec, OwnedRequest) {
+        let (request, dialect) = (change.request(), master.dialect.unwrap_or_default());
+        let of_valkey =
+            valkey_json::translate(request).filter(|_| master.has_valkey_json == Some(true));
+        match of_valkey.or_else(|| dialect.translate(request, self.node)) {
+            Some(other) => (
+                table::find(other.request()).map_or(spec, |it| it.spec),
+                other,
+            ),
+            None => (spec, change),
+        }
     }
 
     /// Adds a command to the pipeline of its database, after performing all if it must not overtake another's.

@@ -142,6 +142,7 @@ impl Link {
             (position.id, self.sample) = (id, None);
         }
         self.clock.follow(address, &position.id, position.offset);
+        self.lookout.may_have_restarted = true;
         Ok(connection)
     }
 
@@ -150,6 +151,7 @@ impl Link {
         let round = self.round.clone();
         let asked = async {
             self.lookout.sample().await?;
+            self.lookout.read_dialect().await?;
             Ok((self.lookout.has_increments().await, self.ask(None).await?))
         };
         let (has_increments, (mut connection, resync)) =

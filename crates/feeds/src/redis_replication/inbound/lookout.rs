@@ -13,6 +13,7 @@ use super::connection::{Answer, Connection, Patience};
 use super::shards::Shards;
 use super::stream::Change;
 use super::trouble::{Trouble, shown};
+use crate::redis_replication::dialect::{self, AutoCreate, Dialect};
 use crate::redis_replication::valkey_json;
 
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
@@ -46,6 +47,10 @@ pub struct Lookout {
     shard: Option<(Shards, usize)>,
     /// Whether the master has valkey-json; `None` until that matters.
     pub(crate) has_valkey_json: Option<bool>,
+    /// The master's dialect since its snapshot; `None` until it has been asked.
+    pub(super) dialect: Option<Dialect>,
+    /// Whether the stream has been interrupted since then, so that another version may be sending it.
+    pub(super) may_have_restarted: bool,
 }
 
 impl Lookout {
@@ -56,6 +61,8 @@ impl Lookout {
             connection: None,
             shard: None,
             has_valkey_json: None,
+            dialect: None,
+            may_have_restarted: false,
         }
     }
 
@@ -96,7 +103,7 @@ impl Lookout {
         Ok(answer)
     }
 
-    /// Finds out which JSON module the master has, if the effect of a change depends on that.
+    /// Finds out which modules and settings the master has, if the effect of a change depends on that.
     pub(super) async fn learn_dialect(&mut self, changes: &[Change]) -> Result<(), Trouble> {
         let depends = |change: &Change| valkey_json::translate(change.1.request()).is_some();
         if self.has_valkey_json.is_none() && changes.iter().any(depends) {
@@ -104,6 +111,41 @@ impl Lookout {
             let greeting = self.ask(&["HELLO", "2"]).await?;
             self.has_valkey_json = Some(greeting.is_ok_and(|it| it.contains("\nname\njson\n")));
         }
+        // A change of the setting is not in the stream, so it is read again behind the writes that can't tell its value.
+        let has_setting = (self.dialect).is_some_and(|it| it.auto_create != AutoCreate::Absent);
+        let is_due = |change: &Change| match self.dialect.is_none() || self.may_have_restarted {
+            true => dialect::matters_to(change.1.request()),
+            false => has_setting && dialect::may_be_ambiguous(change.1.request()),
+        };
+        if changes.iter().any(is_due) {
+            let earlier = self.dialect;
+            self.read_dialect().await?;
+            if earlier.is_some() && earlier != self.dialect {
+                return Err(Trouble::Anew(format!(
+                    "{} has changed its modules or 'json-auto-create-deep-paths'",
+                    self.address
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for the dialect that the master has now.
+    pub(super) async fn read_dialect(&mut self) -> Result<(), Trouble> {
+        let greeting = self.ask(&["HELLO", "2"]).await?;
+        let mut dialect = Dialect::of_greeting(&greeting.unwrap_or_default());
+        if dialect.auto_create == AutoCreate::Unknown {
+            let setting = self
+                .ask(&["CONFIG", "GET", "json-auto-create-deep-paths"])
+                .await?;
+            dialect.auto_create = match setting.as_deref().map(|it| it.lines().nth(1)) {
+                Ok(Some("yes")) => AutoCreate::On,
+                Ok(Some("no")) => AutoCreate::Off,
+                // A managed service may hide the setting.
+                _ => AutoCreate::Unknown,
+            };
+        }
+        (self.dialect, self.may_have_restarted) = (Some(dialect), false);
         Ok(())
     }
 
