@@ -124,7 +124,7 @@ fn a_replica_does_not_guess_a_setting_that_is_hidden_or_has_changed() {
         wait_until(
             "the replica stops, or loads the empty snapshot again",
             || match is_hidden {
-                true => run(&mut client, &["INFO replication"]).contains("its effect depends on"),
+                true => run(&mut client, &["INFO replication"]).contains(SETTING),
                 false => client.run("EXISTS j").text() == "0",
             },
         );

@@ -1,5 +1,6 @@
 //! Values of modules in their earlier encodings, and in unknown ones. The bytes are constructed, not recorded.
 
+use coterie_harness::{Options, Program, Server};
 use coterie_rdb::{put_number, sign};
 
 use super::{ctl, file, first_start, has, import, module_id, run, server, signed};
@@ -113,6 +114,23 @@ fn count_min_sketches_keep_their_cell_size_and_leave_in_the_oldest_encoding() {
         run(&mut client, &lowered),
         "width 9 depth 2 count 3 cell_size 4"
     );
+}
+
+#[test]
+fn other_cell_sizes_wait_until_the_upgrade_is_finalized() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("HOLD-UPGRADE"), "").unwrap();
+    let options = Options::new(Program::Subject).flag("partitions", "16");
+    let held = Server::start(options.dir(folder.path()));
+    let mut client = held.connect();
+    let mut restore = |fields| {
+        let payload = sign([vec![7], value("CMSk-TYPE", 1, fields)].concat());
+        client.call(&[&b"RESTORE"[..], b"s", b"0", &payload])
+    };
+    has(&restore("1 1 7 2 aa").to_string(), "Finalize the upgrade");
+    assert!(restore("1 1 7 4 aaaa").is_ok());
+    let created = client.run("CMS.INITBYDIM new 1 1 CELL_SIZE 2");
+    has(&created.to_string(), "Finalize the upgrade");
 }
 
 #[test]

@@ -37,6 +37,9 @@ struct Missing {
     names_used: usize,
 }
 
+/// The location of a member to create, and the names that lead from there to each of its leaves.
+type Member<'l> = (&'l [u8], Vec<&'l [&'l str]>);
+
 struct Lookup<'l, 'v> {
     names: &'l [&'l str],
     /// Whether `..` precedes the names.
@@ -108,8 +111,8 @@ impl<'v> Lookup<'_, 'v> {
         Ok(location.to_vec())
     }
 
-    /// Returns the locations of the members to create, in the order of Redis. Each has the names from there to its leaves.
-    fn members(&self) -> Result<Vec<(&[u8], Vec<&[&str]>)>, Exhausted> {
+    /// Returns the members to create, in the order of Redis.
+    fn members(&self) -> Result<Vec<Member<'_>>, Exhausted> {
         let mut replaced = Vec::new();
         if matches!(self.leaf, Leaf::Replacing(_)) && !self.missing.is_empty() {
             replaced.extend(self.matches.iter().map(|it| it.location().0));

@@ -59,9 +59,9 @@ pub enum Error {
     TooDeep,
     #[error("ERR a document, and a change of one, can take at most {DOCUMENT_BYTES_MAX} bytes")]
     TooLarge,
+    /// A write of a Redis source may have had either of two effects there.
     #[error(
-        "ERR its effect depends on json-auto-create-deep-paths at the source. Migrate from an RDB file, or replicate \
-         with the permission +config|get"
+        "ERR it depends on json-auto-create-deep-paths: import an RDB file, or replicate with +config|get"
     )]
     Ambiguous,
     /// With [`Budget::short`](crate::Budget::short), the command may succeed on another thread.
