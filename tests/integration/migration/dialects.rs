@@ -28,7 +28,7 @@ const WITH: &str = r#"[{"n":2,"a":{"b":1}},{"n":1}]"#;
 
 fn snapshot(version: &str) -> Vec<u8> {
     let field = [
-        b"\xfa\x09redis-ver",
+        &b"\xfa\x09redis-ver"[..],
         &[version.len() as u8][..],
         version.as_bytes(),
     ];

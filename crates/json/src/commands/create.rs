@@ -113,7 +113,7 @@ impl<'v> Lookup<'_, 'v> {
 
     /// Returns the members to create, in the order of Redis.
     fn members(&self) -> Result<Vec<Member<'_>>, Exhausted> {
-        let mut replaced = Vec::new();
+        let mut replaced = Vec::<&[u8]>::new();
         if matches!(self.leaf, Leaf::Replacing(_)) && !self.missing.is_empty() {
             replaced.extend(self.matches.iter().map(|it| it.location().0));
             replaced.sort_unstable();
@@ -181,7 +181,7 @@ impl<'d> Call<'_, 'd, '_> {
     pub(super) fn new_document(&self, path: &Path, value: Node<'_>) -> Result<Vec<u8>, Error> {
         match path.split_names() {
             (prefix, false, names) if self.creates_paths && prefix.is_root() => {
-                nested(&[&names], value, self.budget)
+                nested(&[&names[..]], value, self.budget)
             }
             _ => Err(Error::NotAtRoot),
         }

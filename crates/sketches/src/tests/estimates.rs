@@ -34,7 +34,7 @@ fn counters_of_each_size_refuse_what_they_cannot_hold() {
         assert_eq!(
             client.run(&format!("CMS.INCRBY k a {max} a 1 b -1 a -{max} a -1")),
             [
-                &full,
+                full.as_str(),
                 OVERFLOW,
                 "-CMS: INCRBY underflow",
                 "0",
