@@ -2,6 +2,7 @@
 
 mod definitions;
 mod expiring_members;
+mod dialects;
 mod formats;
 mod large_values;
 mod later_files;

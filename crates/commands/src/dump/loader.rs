@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use coterie_disk::wal::{Log, NoRoom};
-use coterie_engine::{Engine, Moment, Scope, Transaction};
+use coterie_engine::{Moment, Scope, Transaction};
 use coterie_executor::call::bytes_max;
 use coterie_executor::node::Node;
-use coterie_protocol::internal::Capability;
 use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
-use coterie_rdb::exact;
 use coterie_rdb::file::{FileError, Item, Key};
-use coterie_store::effect::{Effect, Kind, StringEncoding};
+use coterie_rdb::exact;
+use coterie_store::effect::{Effect, StringEncoding};
 use coterie_store::partition::pinned::UnreadableKey;
 use coterie_store::{PREFETCH_KEYS, Prefetch};
 
+use super::capability_of;
 use super::append::{Continuation, Mismatch, module_effect};
 use super::kept;
 use crate::keys::Copied;
@@ -35,9 +35,9 @@ pub enum NotLoaded {
     #[error("the node is part of a cluster")]
     Clustered,
     #[error(
-        "the file has sets with expiring members, which the previous version of Coterie does not have. Finalize the upgrade first"
+        "the previous version of Coterie can't read the key \"{0}\". Finalize the upgrade first"
     )]
-    Unfinalized,
+    TooNew(String),
     #[error(transparent)]
     Part(#[from] Mismatch),
     #[error(transparent)]
@@ -79,8 +79,6 @@ enum Put {
     Foreign(Item<'static>),
     /// The log has no room for this many bytes yet.
     Needs(usize),
-    /// The cluster version lacks something that the value has.
-    Unfinalized,
 }
 
 impl<'n> KeyLoader<'n> {
@@ -139,7 +137,7 @@ impl<'n> KeyLoader<'n> {
                 && needed == 0
                 && transaction.changed_bytes() < RECORD_BYTES
             {
-                match put(&mut transaction, engine, key)? {
+                match put(&mut transaction, self.node, key)? {
                     Put::Stored => group = rest,
                     Put::Expired => (group, self.expired) = (rest, self.expired + 1),
                     Put::Foreign(item) => {
@@ -147,10 +145,6 @@ impl<'n> KeyLoader<'n> {
                         group = rest;
                     }
                     Put::Needs(bytes) => needed = bytes,
-                    Put::Unfinalized => {
-                        transaction.commit();
-                        return Err(NotLoaded::Unfinalized);
-                    }
                 }
             }
             transaction.commit();
@@ -160,14 +154,11 @@ impl<'n> KeyLoader<'n> {
 }
 
 /// Adds a key to the database of a transaction.
-fn put(
-    transaction: &mut Transaction<'_>,
-    engine: &Engine,
-    key: &Key<'_>,
-) -> Result<Put, NotLoaded> {
+fn put(transaction: &mut Transaction<'_>, node: &Node, key: &Key<'_>) -> Result<Put, NotLoaded> {
+    let log = node.engine.log();
     let (expire_at, now_ms) = (key.expires_at_ms, transaction.now_ms());
     if key.elements_before() > 0 {
-        return put_part(transaction, engine, key);
+        return put_part(transaction, log, key);
     }
     if expire_at.is_some_and(|at| at < now_ms) {
         return Ok(Put::Expired);
@@ -179,7 +170,7 @@ fn put(
             encoding: StringEncoding::of(&value),
             expire_at,
         };
-        return Ok(apply(transaction, engine, key, &[put]));
+        return Ok(apply(transaction, log, key, &[put]));
     }
     let value = match key.any_value() {
         Ok(value) => value,
@@ -190,24 +181,23 @@ fn put(
                 .map_err(NotLoaded::Damaged);
         }
     };
+    if capability_of(&value).is_some_and(|it| !node.may_write(it)) {
+        return Err(NotLoaded::TooNew(key.name.escape_ascii().to_string()));
+    }
     let Some(value) = kept(value, now_ms, Incarnation::default()) else {
         return Ok(Put::Expired);
     };
     let copied = Copied { value, expire_at };
     Ok(apply(
         transaction,
-        engine,
+        log,
         key,
         &Vec::from_iter(copied.effects(&key.name)),
     ))
 }
 
 /// Continues a long list, stream or module value.
-fn put_part(
-    transaction: &mut Transaction<'_>,
-    engine: &Engine,
-    key: &Key<'_>,
-) -> Result<Put, NotLoaded> {
+fn put_part(transaction: &mut Transaction<'_>, log: &Log, key: &Key<'_>) -> Result<Put, NotLoaded> {
     let database = transaction.moment().database;
     transaction.read_under_locks();
     transaction
@@ -218,35 +208,23 @@ fn put_part(
         let payload = key.payload();
         let part = exact::part_of(&payload).ok_or(Mismatch)?;
         let effect = module_effect(&key.name, entry, key.elements_before(), &part)?;
-        return Ok(effect.map_or(Put::Stored, |it| apply(transaction, engine, key, &[it.0])));
+        return Ok(effect.map_or(Put::Stored, |it| apply(transaction, log, key, &[it.0])));
     }
     let part = key.value().map_err(NotLoaded::Damaged)?;
     let more = Continuation::new(entry, key.elements_before(), part, Incarnation::default())?;
     Ok(more.map_or(Put::Stored, |more| {
-        apply(transaction, engine, key, &more.effects(&key.name))
+        apply(transaction, log, key, &more.effects(&key.name))
     }))
 }
 
 fn apply(
     transaction: &mut Transaction<'_>,
-    engine: &Engine,
+    log: &Log,
     key: &Key<'_>,
     effects: &[Effect<'_>],
 ) -> Put {
-    let is_newer = |it: &Effect<'_>| {
-        matches!(
-            it,
-            Effect::FieldUntil {
-                kind: Kind::Set,
-                ..
-            }
-        )
-    };
-    if !engine.may_write(Capability::NewerRedis) && effects.iter().any(is_newer) {
-        return Put::Unfinalized;
-    }
     let bytes = effects.iter().map(bytes_max).sum();
-    if !engine.log().has_room(transaction.changed_bytes() + bytes) {
+    if !log.has_room(transaction.changed_bytes() + bytes) {
         return Put::Needs(bytes);
     }
     let (database, clock) = (transaction.moment().database, transaction.moment().access);

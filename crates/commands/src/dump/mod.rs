@@ -200,6 +200,20 @@ fn end(call: &mut Call<'_, '_>, key: &[u8], is_there: bool) -> CommandResult {
     Ok(())
 }
 
+/// Returns what the cluster version must have before a value is stored.
+fn capability_of(value: &AnyValue) -> Option<Capability> {
+    match value {
+        AnyValue::Module(module) => Partial::split(&**module).1.capability(),
+        AnyValue::Core(coterie_rdb::Value::Elements {
+            kind: Kind::Set,
+            elements,
+            ..
+        }) => (elements.iter().any(|(_, _, until)| until.is_some()))
+            .then_some(Capability::NewerRedis),
+        AnyValue::Core(_) => None,
+    }
+}
+
 /// Converts a decoded value to its stored form; `None` for a hash or set whose elements have all expired.
 pub(crate) fn kept(value: AnyValue, now_ms: u64, incarnation: Incarnation) -> Option<Value> {
     let value = match value {
@@ -282,6 +296,9 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
         }
         _ => CommandError::err(error),
     })?;
+    if let Some(capability) = capability_of(&value) {
+        call.node.require(capability)?;
+    }
     let core = match &value {
         AnyValue::Core(core) => core,
         AnyValue::Module(module) => {
@@ -296,15 +313,6 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
             return Ok((value, memory));
         }
     };
-    if let coterie_rdb::Value::Elements {
-        kind: Kind::Set,
-        elements,
-        ..
-    } = core
-        && elements.iter().any(|(_, _, until)| until.is_some())
-    {
-        call.node.require(Capability::NewerRedis)?;
-    }
     call.offload_policy.allow_elements(match core {
         coterie_rdb::Value::String(_) => 0,
         coterie_rdb::Value::List(values) => values.len(),

@@ -4,10 +4,10 @@ use coterie_executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Parts, block,
     command, container, double, integer, one_of, string, word,
 };
-use coterie_feeds::redis_replication::valkey_json;
+use coterie_feeds::redis_replication::{dialect, valkey_json};
 use coterie_json::commands;
 
-use super::{debug_help, mget, mset, run, run_on};
+use super::{debug_help, mget, mset, run, run_creating, run_on, source};
 
 const PATH: Argument = string("path");
 const KEY_AND_PATH: &[Argument] = &[KEY, PATH.optional()];
@@ -48,6 +48,20 @@ const FROM_VALKEY: CommandSpec = CommandSpec::NEW
     .complexity("O(N), N being the size of what the path visits, returns or changes")
     .arguments(KEY_AND_PATH);
 
+const FROM_REDIS: CommandSpec = CommandSpec::NEW
+    .handler(Handler::Data(source::write))
+    .summary("Applies a JSON write of a source, which may have created missing members there.")
+    .flags(&[Flags::GROWS, Flags::NOSCRIPT, Flags::INTERNAL])
+    .group("json")
+    .since("8.12.0")
+    .complexity("O(N), N being the size of what the path visits, returns or changes")
+    .arguments(&[
+        string("setting"),
+        string("command"),
+        KEY,
+        string("argument").multiple(),
+    ]);
+
 const DEBUG: &[CommandSpec] = &[
     command("json.debug|help", 2, JSON)
         .describing_server()
@@ -65,7 +79,9 @@ const DEBUG: &[CommandSpec] = &[
 /// The JSON commands.
 pub static COMMANDS: &[CommandSpec] = &[
     command("json.arrappend", -3, JSON)
-        .handler(Handler::Data(|call| run(call, commands::arrappend)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::arrappend)
+        }))
         .summary("Appends values to the arrays at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
@@ -82,7 +98,9 @@ pub static COMMANDS: &[CommandSpec] = &[
             block("range", &[START, STOP.optional()]).optional(),
         ]),
     command("json.arrinsert", -5, JSON)
-        .handler(Handler::Data(|call| run(call, commands::arrinsert)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::arrinsert)
+        }))
         .summary("Inserts values before an index of the arrays at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
@@ -128,6 +146,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
         .arguments(KEY_AND_PATH),
+    command(dialect::JSON_WRITE, -5, FROM_REDIS).keys(&[KeySpec::at(KeyFlags::EXCHANGES, 3)]),
+    command(dialect::JSON_MSET, -6, FROM_REDIS).keys(&[KeySpec::range(
+        KeyFlags::EXCHANGES,
+        3,
+        -1,
+        3,
+    )]),
     command(valkey_json::CLEAR, -2, FROM_VALKEY)
         .handler(Handler::Data(|call| run(call, commands::valkey_clear))),
     command(valkey_json::DEL, -2, FROM_VALKEY)
@@ -145,7 +170,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             PATH.zero_or_more(),
         ]),
     command("json.merge", -4, JSON)
-        .handler(Handler::Data(|call| run(call, commands::merge)))
+        .handler(Handler::Data(|call| run_creating(call, commands::merge)))
         .summary("Applies a merge patch (RFC 7396) to the values at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
@@ -165,7 +190,9 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::range(KeyFlags::EXCHANGES, 1, -1, 3)])
         .arguments(&[block("triplet", &[KEY, PATH, VALUE]).multiple()]),
     command("json.numincrby", 4, JSON)
-        .handler(Handler::Data(|call| run(call, commands::numincrby)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::numincrby)
+        }))
         .summary("Adds to the numbers at a path.")
         .flags(&[Flags::WRITE])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
@@ -201,13 +228,15 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::READS)])
         .arguments(KEY_AND_PATH),
     command("json.set", -4, JSON)
-        .handler(Handler::Data(|call| run(call, commands::set)))
+        .handler(Handler::Data(|call| run_creating(call, commands::set)))
         .summary("Creates a document, replaces the values at a path, or adds a member.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .arguments(&[KEY, PATH, VALUE, CONDITION, PRECISION]),
     command("json.strappend", -3, JSON)
-        .handler(Handler::Data(|call| run(call, commands::strappend)))
+        .handler(Handler::Data(|call| {
+            run_creating(call, commands::strappend)
+        }))
         .summary("Appends to the strings at a path.")
         .flags(&[Flags::GROWS])
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
