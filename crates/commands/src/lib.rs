@@ -13,6 +13,7 @@ pub mod command;
 pub mod config;
 mod connection;
 mod coterie;
+mod count;
 mod debug;
 pub(crate) mod dump;
 mod expiry;

@@ -91,6 +91,8 @@ pub fn register() {
     Registry {
         families: FAMILIES,
         stream_has_reply: streams::has_reply,
+        fit_reads: streams::fit_reads,
+        elements_awaited: lists::elements_awaited,
         lcs: strings::compare_replies,
         split_batch: items::split_batch,
     }

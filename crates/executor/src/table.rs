@@ -29,6 +29,10 @@ pub struct Registry {
     pub families: &'static [&'static [CommandSpec]],
     /// Returns whether a request that is blocked on a stream would get a reply, given a key, its entry and the time.
     pub stream_has_reply: fn(Request<'_>, &[u8], Option<&Entry>, u64) -> bool,
+    /// Makes the reads of single streams keep to the limits of their request, given their replies. Returns whether those exceed them.
+    pub fit_reads: fn(Request<'_>, &mut Vec<OwnedRequest>, &[&[u8]]) -> bool,
+    /// Returns the number of elements that a blocked request needs in its key.
+    pub elements_awaited: fn(Request<'_>) -> usize,
     /// Answers `LCS`, given the RESP3 replies to a `GET` of each key.
     pub lcs: Comparison,
     /// Splits `ITEM.BATCH`, given the time, into a check for each key and an unconditional change for each.

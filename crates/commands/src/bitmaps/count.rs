@@ -1,4 +1,4 @@
-//! Counting and finding bits: `BITCOUNT`, `BITPOS`.
+//! Counting and finding bits: `BITCOUNT`, `BITPOS`, `BITRANGEINTARRAY`.
 
 use coterie_base::simd::vectorized;
 use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
@@ -62,6 +62,11 @@ fn resolve(start: i64, end: i64, unit: Unit, length: usize) -> Option<BitRange> 
     })
 }
 
+/// The same, but a reversed range is empty even if both its ends lie before the first byte.
+fn resolve_ordered(start: i64, end: i64, unit: Unit, length: usize) -> Option<BitRange> {
+    resolve(start, end, unit, length).filter(|_| start >= 0 || start <= end)
+}
+
 /// Parses the optional start, end and unit at these three arguments, in the order in which Redis checks them.
 fn parse_range(
     request: Request<'_>,
@@ -103,9 +108,7 @@ pub fn bitcount(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     };
-    // Clamping would turn two positions before the first byte into the first byte.
-    let is_reversed = start < 0 && start > end;
-    let range = resolve(start, end, unit, value.len()).filter(|_| !is_reversed);
+    let range = resolve_ordered(start, end, unit, value.len());
     offload_policy.allow_bytes(range.map_or(0, BitRange::bytes))?;
     let count = range.map_or(0, |range| count_ones(value, range));
     call.reply.integer(count as i64);
@@ -159,6 +162,47 @@ pub fn bitpos(call: &mut Call<'_, '_>) -> CommandResult {
         None => -1,
     };
     call.reply.integer(found);
+    Ok(())
+}
+
+/// `BITRANGEINTARRAY`: returns the positions of the set or clear bits in a range.
+pub fn bitrangeintarray(call: &mut Call<'_, '_>) -> CommandResult {
+    let (request, offload_policy) = (call.request, call.offload_policy);
+    let (start, end) = (parse_index(request.arg(2))?, parse_index(request.arg(3))?);
+    let (mut unit, mut limit, mut bit) = (Unit::Byte, usize::MAX, true);
+    let mut words = request.iter().skip(4);
+    while let Some(word) = words.next() {
+        if word.eq_ignore_ascii_case(b"limit") {
+            let number = parse_index(words.next().ok_or(CommandError::Syntax)?)?;
+            limit = usize::try_from(number)
+                .map_err(|_| CommandError::line("ERR LIMIT can't be negative"))?;
+        } else if word.eq_ignore_ascii_case(b"zeros") {
+            bit = false;
+        } else {
+            unit = Unit::parse(word)?;
+        }
+    }
+    let entry = string_of(call.transaction.get(call.database, request.arg(1)))?;
+    let value = entry.map_or(&[][..], |entry| entry.value());
+    let Some(range) = resolve_ordered(start, end, unit, value.len()).filter(|_| limit > 0) else {
+        call.reply.array(0);
+        return Ok(());
+    };
+    let (mark, mut rest, mut count) = (call.reply.begin_array(), range, 0);
+    while rest.first <= rest.last
+        && !call.reply.has_overflowed()
+        && let Some(at) = search(offload_policy, value, bit, rest)?
+    {
+        offload_policy.allow_elements(count)?;
+        offload_policy.allow_bytes(BitRange { last: at, ..range }.bytes())?;
+        call.reply.integer(at as i64);
+        (rest.first, count) = (at + 1, count + 1);
+        if count == limit {
+            // A range of bytes ends with a whole byte, so that the next call can begin with the next one.
+            rest.last = if unit == Unit::Byte { at | 7 } else { at };
+        }
+    }
+    call.reply.end_array(mark, count);
     Ok(())
 }
 

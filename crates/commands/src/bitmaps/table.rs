@@ -126,6 +126,21 @@ pub static COMMANDS: &[CommandSpec] = &[
             )
             .optional(),
         ]),
+    command("bitrangeintarray", -4, BITMAP)
+        .handler(Handler::Data(count::bitrangeintarray))
+        .summary("Returns the positions of the set or clear bits in a part of a string.")
+        .flags(&[Flags::READONLY])
+        .keys(&[KeySpec::first(KeyFlags::READS)])
+        .since("8.12.0")
+        .complexity("O(N)")
+        .arguments(&[
+            KEY,
+            START,
+            END,
+            UNIT,
+            integer("count").after("LIMIT").optional(),
+            word("zeros", "ZEROS").optional(),
+        ]),
     command("getbit", 3, BITMAP)
         .handler(Handler::Data(bit::getbit))
         .summary("Returns a bit of a string.")

@@ -165,6 +165,11 @@ impl CopyOptions {
 /// `MOVE`: moves a key to another database. Both databases get a change to the same key.
 fn move_key(call: &mut Call<'_, '_>) -> CommandResult {
     let key = call.request.arg(1);
+    let replace = match call.request.len() {
+        3 => false,
+        4 if call.request.arg(3).eq_ignore_ascii_case(b"replace") => true,
+        _ => return Err(CommandError::Arity("move".into())),
+    };
     let target = database(call, parse_i32(call.request.arg(2))?)?;
     if target == call.database {
         return Err(same_object());
@@ -173,14 +178,16 @@ fn move_key(call: &mut Call<'_, '_>) -> CommandResult {
         call.reply.integer(0);
         return Ok(());
     }
-    if call.transaction.get(target, key).is_some() {
+    if call.transaction.get(target, key).is_some() && !replace {
         call.reply.integer(0);
         return Ok(());
     }
+    let old = call.transaction.overwritten_kind(target, key);
     move_value(call, key, (target, key))?;
     call.notify(EventClasses::GENERIC, "move_from", key);
     call.transaction
         .notify(target, EventClasses::GENERIC, "move_to", key);
+    call.transaction.notify_overwritten(target, key, old);
     call.reply.integer(1);
     Ok(())
 }

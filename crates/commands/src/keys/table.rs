@@ -144,14 +144,14 @@ pub static COMMANDS: &[CommandSpec] = &[
             integer("destination-db").after("DB").optional(),
             word("replace", "REPLACE").optional(),
         ]),
-    command("move", 3, GENERIC)
+    command("move", -3, GENERIC)
         .handler(Handler::Data(move_key))
-        .summary("Moves a key to another database, unless the key exists there.")
+        .summary("Moves a key to another database, unless the key exists there and REPLACE is not given.")
         .flags(&[Flags::WRITE, Flags::FAST])
         .locks(Locks::KeysWithUndo)
         .keys(&[KeySpec::first(KeyFlags::EXCHANGES)])
         .databases(Databases::Moves)
-        .arguments(&[KEY, integer("db")]),
+        .arguments(&[KEY, integer("db"), word("replace", "REPLACE").since("9.2.0").optional()]),
     command("swapdb", 3, GENERIC)
         .handler(Handler::Data(swapdb))
         .summary("Exchanges the contents of two databases.")

@@ -1,12 +1,13 @@
-//! List commands that can wait for an element: `BLPOP`, `BRPOP`, `BLMPOP`, `BLMOVE`, `BRPOPLPUSH`.
+//! List commands that can wait for an element: `BLPOP`, `BRPOP`, `BLMPOP`, `BLMOVE`, `BLMOVEM`, `BRPOPLPUSH`.
 
 use coterie_executor::call::wait::Wait;
 use coterie_executor::{Call, CommandResult};
+use coterie_protocol::Request;
 use coterie_store::Kind;
 
 use super::End;
 use super::ends::{Many, first_list, pop_one};
-use super::transfer::{ends, transfer};
+use super::transfer::{Amount, ends, transfer, transfer_many};
 use crate::timeout::timeout;
 
 /// `BLPOP`: like `LPOP` on the first list that exists; waits if there is none.
@@ -44,6 +45,27 @@ pub fn blmpop(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn blmove(call: &mut Call<'_, '_>) -> CommandResult {
     let ends = ends(call)?;
     move_or_wait(call, ends, 5)
+}
+
+/// `BLMOVEM`: like `LMOVEM`, but waits until the source has enough elements.
+pub fn blmovem(call: &mut Call<'_, '_>) -> CommandResult {
+    let ends = ends(call)?;
+    let timeout = timeout(call.request.arg(5))?;
+    let amount = Amount::parse(call.request.skip(6))?;
+    if transfer_many(call, ends, amount)? {
+        return Ok(());
+    }
+    call.wait(Wait::new(Kind::List, timeout, 1..2))
+}
+
+/// Returns the number of elements that a blocked request waits for. Only `BLMOVEM` can need more than one.
+pub(crate) fn elements_awaited(request: Request<'_>) -> usize {
+    match request.get(0) {
+        Some(name) if name.eq_ignore_ascii_case(b"blmovem") => {
+            Amount::parse(request.skip(6)).map_or(1, |amount| amount.least)
+        }
+        _ => 1,
+    }
 }
 
 /// `BRPOPLPUSH`: like `RPOPLPUSH`, but waits if the source is missing.

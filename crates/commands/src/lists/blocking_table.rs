@@ -5,7 +5,7 @@ use coterie_executor::spec::{
     key, one_of,
 };
 
-use super::table::{DESTINATION, LIST, SIDES};
+use super::table::{AMOUNT, DESTINATION, LIST, SIDES};
 use super::{blocking, ends};
 
 const TIMEOUT: Argument = double("timeout");
@@ -27,6 +27,24 @@ pub static COMMANDS: &[CommandSpec] = &[
             one_of("wherefrom", SIDES),
             one_of("whereto", SIDES),
             TIMEOUT,
+        ]),
+    command("blmovem", -6, LIST)
+        .handler(Handler::Data(blocking::blmovem))
+        .summary("Moves elements like LMOVEM; waits until there are enough.")
+        .flags(&[Flags::GROWS, Flags::BLOCKING])
+        .keys(&[
+            KeySpec::first(KeyFlags::TAKES),
+            KeySpec::at(KeyFlags::INSERTS, 2),
+        ])
+        .since("8.10.0")
+        .complexity("O(N) for N moved elements")
+        .arguments(&[
+            key("source"),
+            DESTINATION,
+            one_of("wherefrom", SIDES),
+            one_of("whereto", SIDES),
+            TIMEOUT,
+            AMOUNT,
         ]),
     command("blmpop", -5, LIST)
         .handler(Handler::Data(blocking::blmpop))

@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 
 use super::removal::Removal;
 use super::{End, list, removed};
+use crate::count::positive_count;
 use crate::value::list_of;
 
 /// `LPUSH`: inserts elements at the start of a list, which is created if missing.
@@ -153,7 +154,7 @@ fn pop_argument(call: &mut Call<'_, '_>, end: End) -> CommandResult {
 }
 
 /// Returns the name of the command that pops from this end, which is also the name of the event.
-fn request_name(end: End) -> &'static str {
+pub fn request_name(end: End) -> &'static str {
     match end {
         End::Left => "lpop",
         End::Right => "rpop",
@@ -264,12 +265,8 @@ pub struct Many {
 impl Many {
     /// Parses the arguments from the number of keys on, which is at position `at`.
     pub fn parse(request: Request<'_>, at: usize) -> Result<Self, CommandError> {
-        let positive = |text: &[u8]| {
-            let number = parse_i64(text).filter(|number| *number > 0)?;
-            usize::try_from(number).ok()
-        };
-        let keys = positive(request.arg(at))
-            .ok_or(CommandError::line("ERR numkeys should be greater than 0"))?;
+        let keys = positive_count(request.arg(at))
+            .map_err(|_| CommandError::line("ERR numkeys should be greater than 0"))?;
         let end_at = (at + 1).checked_add(keys).ok_or(CommandError::Syntax)?;
         let end = End::parse(request.get(end_at).ok_or(CommandError::Syntax)?)?;
         let mut count = None;
@@ -278,9 +275,7 @@ impl Many {
         while let Some(word) = words.next() {
             let is_count = count.is_none() && word.eq_ignore_ascii_case(b"count");
             let value = words.next().filter(|_| is_count);
-            let number = positive(value.ok_or(CommandError::Syntax)?)
-                .ok_or(CommandError::line("ERR count should be greater than 0"))?;
-            count = Some(number);
+            count = Some(positive_count(value.ok_or(CommandError::Syntax)?)?);
         }
         Ok(Many {
             keys: at + 1..end_at,

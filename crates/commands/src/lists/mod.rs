@@ -14,6 +14,7 @@ use std::ops::Range;
 
 use coterie_protocol::text::parse_i64;
 
+pub(crate) use blocking::elements_awaited;
 pub use blocking_table::COMMANDS as BLOCKING_COMMANDS;
 pub use table::COMMANDS;
 

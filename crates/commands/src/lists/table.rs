@@ -2,7 +2,7 @@
 
 use coterie_executor::spec::{
     Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys,
-    Portable, command, integer, key, one_of, string, word,
+    Portable, block, command, integer, key, one_of, string, word,
 };
 
 use super::{change, ends, lookup, transfer};
@@ -11,6 +11,20 @@ const ELEMENT: Argument = string("element");
 const ELEMENTS: Argument = ELEMENT.multiple();
 pub(super) const DESTINATION: Argument = key("destination").of_key_spec(1);
 pub(super) const SIDES: &[Argument] = &[word("left", "LEFT"), word("right", "RIGHT")];
+pub(super) const AMOUNT: Argument = block(
+    "how-many",
+    &[
+        one_of(
+            "selector",
+            &[
+                integer("count").after("COUNT"),
+                integer("exactly").after("EXACTLY"),
+            ],
+        ),
+        one_of("ordering", &[word("obo", "OBO"), word("bulk", "BULK")]),
+    ],
+)
+.optional();
 
 const BY_ADDED: &str = "O(1) for each element";
 
@@ -65,6 +79,14 @@ pub static COMMANDS: &[CommandSpec] = &[
             one_of("wherefrom", SIDES),
             one_of("whereto", SIDES),
         ]),
+    command("lmovem", -5, LIST)
+        .handler(Handler::Data(transfer::lmovem))
+        .summary("Moves several elements from one end of a list to one end of another, and returns them.")
+        .flags(&[Flags::GROWS])
+        .keys(&[KeySpec::first(KeyFlags::TAKES), KeySpec::at(KeyFlags::INSERTS, 2)])
+        .since("8.10.0")
+        .complexity("O(N) for N moved elements")
+        .arguments(&[key("source"), DESTINATION, one_of("wherefrom", SIDES), one_of("whereto", SIDES), AMOUNT]),
     command("lmpop", -4, LIST)
         .handler(Handler::Data(ends::lmpop))
         .summary("Removes and returns elements of the first list that exists.")

@@ -38,11 +38,30 @@ const PART_BYTES: usize = 64 << 10;
 /// Memory of a member in a temporary hash table, which has just grown.
 pub(crate) const HASHED_BYTES: usize = 3 * size_of::<Text<'_>>();
 
-impl Members {
-    fn len(&self) -> usize {
-        self.0.iter().map(|part| part.lengths.len()).sum()
+/// What an operation keeps of its result: the members, or only their number.
+trait Collected: Default {
+    fn collect<'a>(
+        members: impl Iterator<Item = Text<'a>>,
+        memory: &mut WorkingSet<'_>,
+    ) -> Result<Self, CommandError>;
+
+    fn len(&self) -> usize;
+}
+
+impl Collected for usize {
+    fn collect<'a>(
+        members: impl Iterator<Item = Text<'a>>,
+        _: &mut WorkingSet<'_>,
+    ) -> Result<Self, CommandError> {
+        Ok(members.count())
     }
 
+    fn len(&self) -> usize {
+        *self
+    }
+}
+
+impl Members {
     fn bytes(&self) -> usize {
         self.0.iter().map(|part| part.bytes.len()).sum()
     }
@@ -53,8 +72,14 @@ impl Members {
             (part.lengths.iter()).map_while(move |length| rest.split_off(..*length as usize))
         })
     }
+}
 
-    fn copy<'a>(
+impl Collected for Members {
+    fn len(&self) -> usize {
+        self.0.iter().map(|part| part.lengths.len()).sum()
+    }
+
+    fn collect<'a>(
         mut members: impl Iterator<Item = Text<'a>>,
         memory: &mut WorkingSet<'_>,
     ) -> Result<Self, CommandError> {
@@ -106,7 +131,7 @@ pub fn sdiffstore(call: &mut Call<'_, '_>) -> CommandResult {
 
 fn answer(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     let memory = &mut WorkingSet::new(call.node);
-    let members = combine(call, memory, 1..call.request.len(), operation, usize::MAX)?;
+    let members: Members = combine(call, memory, 1..call.request.len(), operation, usize::MAX)?;
     call.reply
         .reserve(members.bytes() + members.len() * BULK_BYTES);
     call.reply.set(members.len());
@@ -117,7 +142,7 @@ fn answer(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
 fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     call.transaction.count_lookups();
     let memory = &mut WorkingSet::new(call.node);
-    let members = combine(call, memory, 2..call.request.len(), operation, usize::MAX)?;
+    let members: Members = combine(call, memory, 2..call.request.len(), operation, usize::MAX)?;
     let key = call.request.arg(1);
     let old = call.transaction.overwritten_kind(call.database, key);
     let elements = members.iter().map(|member| (member, &[][..]));
@@ -135,6 +160,20 @@ fn store(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
 
 /// `SINTERCARD`: counts the members that all sets have in common.
 pub fn sintercard(call: &mut Call<'_, '_>) -> CommandResult {
+    cardinality(call, Operation::Intersection)
+}
+
+/// `SUNIONCARD`: counts the members of all sets together.
+pub fn sunioncard(call: &mut Call<'_, '_>) -> CommandResult {
+    cardinality(call, Operation::Union)
+}
+
+/// `SDIFFCARD`: counts the members of the first set that are in none of the others.
+pub fn sdiffcard(call: &mut Call<'_, '_>) -> CommandResult {
+    cardinality(call, Operation::Difference)
+}
+
+fn cardinality(call: &mut Call<'_, '_>, operation: Operation) -> CommandResult {
     let request = call.request;
     let count = parse_i64(request.arg(1)).filter(|count| *count > 0);
     let count = count.ok_or(CommandError::line("ERR numkeys should be greater than 0"))?;
@@ -146,18 +185,22 @@ pub fn sintercard(call: &mut Call<'_, '_>) -> CommandResult {
             "ERR Number of keys can't be greater than number of args",
         ));
     };
-    let limit = limit_of(request.skip(end))?;
+    let limit = limit_of(request.skip(end), operation)?;
     let memory = &mut WorkingSet::new(call.node);
-    let members = combine(call, memory, 2..end, Operation::Intersection, limit)?;
-    call.reply.integer(members.len() as i64);
+    let count: usize = combine(call, memory, 2..end, operation, limit)?;
+    call.reply.integer(count as i64);
     Ok(())
 }
 
-/// Parses the options of `SINTERCARD`. Returns the maximum number of members to count.
-fn limit_of(options: Request<'_>) -> Result<usize, CommandError> {
+/// Parses the options of a count. Returns the maximum number of members to count.
+fn limit_of(options: Request<'_>, operation: Operation) -> Result<usize, CommandError> {
     let mut limit = usize::MAX;
     let mut words = options.iter();
     while let Some(word) = words.next() {
+        // The exact count is as good as any estimate.
+        if operation == Operation::Union && word.eq_ignore_ascii_case(b"approx") {
+            continue;
+        }
         let value = words.next().filter(|_| word.eq_ignore_ascii_case(b"limit"));
         let number = value.ok_or(CommandError::Syntax)?;
         limit = match parse_i64(number).filter(|limit| *limit >= 0) {
@@ -169,19 +212,19 @@ fn limit_of(options: Request<'_>) -> Result<usize, CommandError> {
     Ok(limit)
 }
 
-/// Returns the positions of the keys of `SINTERCARD`.
-pub fn keys_of_sintercard(request: Request<'_>) -> Positions {
+/// Returns the positions of the keys of a count.
+pub fn keys_of_cardinality(request: Request<'_>) -> Positions {
     Positions::counted(request, 1)
 }
 
 /// Applies an operation to the sets at these arguments. Returns at most `limit` members.
-fn combine(
+fn combine<C: Collected>(
     call: &mut Call<'_, '_>,
     memory: &mut WorkingSet<'_>,
     keys: std::ops::Range<usize>,
     operation: Operation,
     limit: usize,
-) -> Result<Members, CommandError> {
+) -> Result<C, CommandError> {
     let (database, request) = (call.database, call.request);
     // Every key is checked, even if the first one decides the result: any of them may hold another type.
     for index in keys.clone() {
@@ -191,10 +234,10 @@ fn combine(
     let mut sets = keys.map(|index| transaction.find(database, request.arg(index))?.set());
     match operation {
         Operation::Intersection => intersection(sets.collect(), limit, call.offload_policy, memory),
-        Operation::Union => union(sets.flatten().collect(), memory),
+        Operation::Union => union(sets.flatten().collect(), limit, memory),
         Operation::Difference => {
             let Some(first) = sets.next().flatten() else {
-                return Ok(Members::default());
+                return Ok(C::default());
             };
             let mut others: Vec<SetView<'_>> = sets.flatten().collect();
             let small = take_small(&mut others, first.len(), |set| set.len());
@@ -203,7 +246,7 @@ fn combine(
             let is_left = |member: &Text<'_>| {
                 !merged.contains(member) && !others.iter().any(|set| set.contains(member))
             };
-            Members::copy(first.members().filter(is_left), memory)
+            C::collect(first.members().filter(is_left).take(limit), memory)
         }
     }
 }
@@ -214,47 +257,52 @@ pub(crate) fn take_small<S>(sets: &mut Vec<S>, count: usize, len: impl Fn(&S) ->
     sets.extract_if(.., |set| len(set) < count / 16).collect()
 }
 
-fn union(mut sets: Vec<SetView<'_>>, memory: &mut WorkingSet<'_>) -> Result<Members, CommandError> {
+fn union<C: Collected>(
+    mut sets: Vec<SetView<'_>>,
+    limit: usize,
+    memory: &mut WorkingSet<'_>,
+) -> Result<C, CommandError> {
     sets.sort_by_key(|set| set.len());
     let Some((largest, others)) = sets.split_last() else {
-        return Ok(Members::default());
+        return Ok(C::default());
     };
     let more = others
         .iter()
         .flat_map(|set| set.members())
         .filter(|member| !largest.contains(member));
     if others.len() < 2 {
-        return Members::copy(largest.members().chain(more), memory);
+        return C::collect(largest.members().chain(more).take(limit), memory);
     }
     let (mut seen, mut distinct) = (HashSet::new(), Vec::new());
-    for member in more.filter(|member| seen.insert(*member)) {
+    let wanted = limit.saturating_sub(largest.len());
+    for member in more.filter(|member| seen.insert(*member)).take(wanted) {
         memory.grow(HASHED_BYTES + size_of_val(&member))?;
         distinct.push(member);
     }
-    Members::copy(largest.members().chain(distinct), memory)
+    C::collect(largest.members().chain(distinct).take(limit), memory)
 }
 
-fn intersection(
+fn intersection<C: Collected>(
     sets: Option<Vec<SetView<'_>>>,
     limit: usize,
     offload_policy: &OffloadPolicy,
     memory: &mut WorkingSet<'_>,
-) -> Result<Members, CommandError> {
+) -> Result<C, CommandError> {
     let Some(mut sets) = sets else {
-        return Ok(Members::default());
+        return Ok(C::default());
     };
     sets.sort_by_key(|set| set.len());
     let Some((smallest, others)) = sets.split_first() else {
-        return Ok(Members::default());
+        return Ok(C::default());
     };
-    let mut found = Members::default();
+    let mut found = C::default();
     let bytes = smallest.element_bytes() * sets.len();
     offload_policy.search(smallest.len(), bytes, |tried| {
         let common = smallest
             .members()
             .take(tried)
             .filter(|member| others.iter().all(|set| set.contains(member)));
-        found = Members::copy(common.take(limit), memory)?;
+        found = C::collect(common.take(limit), memory)?;
         Ok(found.len() == limit)
     })?;
     Ok(found)

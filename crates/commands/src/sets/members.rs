@@ -2,7 +2,7 @@
 
 use coterie_base::events::EventClasses;
 use coterie_executor::call::offload_policy::OffloadPolicy;
-use coterie_executor::{Call, CommandResult};
+use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_store::effect::Effect;
 use coterie_store::{Kind, SetView};
 use hashbrown::HashSet;
@@ -82,11 +82,16 @@ pub fn scard(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// `SISMEMBER`: returns whether a set has a member.
+/// `SISMEMBER`: returns whether a set has a member. With `XX`, a missing set gives -1.
 pub fn sismember(call: &mut Call<'_, '_>) -> CommandResult {
     let member = call.request.arg(2);
-    let is_member = set(call)?.is_some_and(|set| set.contains(member));
-    call.reply.integer(is_member.into());
+    let if_missing = match call.request.len() {
+        3 => 0,
+        4 if call.request.arg(3).eq_ignore_ascii_case(b"xx") => -1,
+        _ => return Err(CommandError::Arity("sismember".into())),
+    };
+    let answer = set(call)?.map_or(if_missing, |set| i64::from(set.contains(member)));
+    call.reply.integer(answer);
     Ok(())
 }
 

@@ -1,8 +1,8 @@
 //! Command table of the set commands.
 
 use coterie_executor::spec::{
-    Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys, Portable, command,
-    integer, key, pattern, string,
+    Argument, Categories, CommandSpec, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys,
+    Portable, command, integer, key, pattern, string, word,
 };
 
 use super::{algebra, members, random};
@@ -12,6 +12,12 @@ const BY_TOTAL: &str = "O(N) for N members in all sets";
 
 /// Common properties of the set commands.
 const SET: CommandSpec = CommandSpec::NEW.categories(&[Categories::SET]).group("set");
+
+/// Common properties of the commands that count the result of an operation.
+const CARDINALITY: CommandSpec = SET
+    .key_specs(&[KeySpec::counted(KeyFlags::READS, 1)])
+    .positions(Keys::Found(algebra::keys_of_cardinality));
+const LIMIT: Argument = integer("limit").after("LIMIT").optional();
 
 /// The set commands.
 pub static COMMANDS: &[CommandSpec] = &[
@@ -39,6 +45,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output_order"])
         .complexity(BY_TOTAL)
         .arguments(&[KEYS]),
+    command("sdiffcard", -3, CARDINALITY)
+        .handler(Handler::Data(algebra::sdiffcard))
+        .summary("Counts the members of the first set that are in none of the others.")
+        .flags(&[Flags::READONLY, Flags::WHOLE_VALUES, Flags::DIFFERENCE])
+        .since("8.10.0")
+        .complexity(BY_TOTAL)
+        .arguments(&[integer("numkeys"), KEYS, LIMIT]),
     command("sdiffstore", -3, SET)
         .handler(Handler::Data(algebra::sdiffstore))
         .summary("Stores the members of the first set that are in none of the others.")
@@ -57,19 +70,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output_order"])
         .complexity(BY_SMALLEST)
         .arguments(&[KEYS]),
-    command("sintercard", -3, SET)
+    command("sintercard", -3, CARDINALITY)
         .handler(Handler::Data(algebra::sintercard))
         .summary("Counts the members that all sets have in common.")
         .flags(&[Flags::READONLY, Flags::INTERSECTION])
-        .key_specs(&[KeySpec::counted(KeyFlags::READS, 1)])
-        .positions(Keys::Found(algebra::keys_of_sintercard))
         .since("7.0.0")
         .complexity(BY_SMALLEST)
-        .arguments(&[
-            integer("numkeys"),
-            KEYS,
-            integer("limit").after("LIMIT").optional(),
-        ]),
+        .arguments(&[integer("numkeys"), KEYS, LIMIT]),
     command("sinterstore", -3, SET)
         .handler(Handler::Data(algebra::sinterstore))
         .summary("Stores the members that all sets have in common.")
@@ -80,13 +87,17 @@ pub static COMMANDS: &[CommandSpec] = &[
         ])
         .complexity(BY_SMALLEST)
         .arguments(&[key("destination"), KEYS.of_key_spec(1)]),
-    command("sismember", 3, SET)
+    command("sismember", -3, SET)
         .handler(Handler::Data(members::sismember))
         .summary("Returns whether a set has a member.")
         .flags(&[Flags::READONLY, Flags::FAST])
         .keys(&[KeySpec::first(KeyFlags::RO)])
         .portable(Portable::Always)
-        .arguments(&[KEY, string("member")]),
+        .arguments(&[
+            KEY,
+            string("member"),
+            word("xx", "XX").since("9.2.0").optional(),
+        ]),
     command("smembers", 2, SET)
         .handler(Handler::Data(members::smembers))
         .summary("Returns all members.")
@@ -165,6 +176,18 @@ pub static COMMANDS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output_order"])
         .complexity(BY_TOTAL)
         .arguments(&[KEYS]),
+    command("sunioncard", -3, CARDINALITY)
+        .handler(Handler::Data(algebra::sunioncard))
+        .summary("Counts the members of all sets together; the count is exact even with APPROX.")
+        .flags(&[Flags::READONLY, Flags::WHOLE_VALUES])
+        .since("8.10.0")
+        .complexity(BY_TOTAL)
+        .arguments(&[
+            integer("numkeys"),
+            KEYS,
+            word("approx", "APPROX").optional(),
+            LIMIT,
+        ]),
     command("sunionstore", -3, SET)
         .handler(Handler::Data(algebra::sunionstore))
         .summary("Stores the members of all sets together.")

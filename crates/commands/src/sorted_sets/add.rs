@@ -87,7 +87,7 @@ impl Options {
     }
 
     /// Checks that the options are compatible with each other and with the number of members.
-    fn check(&self, members: usize) -> CommandResult {
+    pub(super) fn check(&self, members: usize) -> CommandResult {
         if self.only_new && self.only_existing {
             return Err(CommandError::line(
                 "ERR XX and NX options at the same time are not compatible",
@@ -108,7 +108,7 @@ impl Options {
     }
 
     /// Returns the new score of a member; `None` if the member is left as it is.
-    fn decide(&self, old: Option<f64>, score: f64) -> Result<Option<f64>, CommandError> {
+    pub(super) fn decide(&self, old: Option<f64>, score: f64) -> Result<Option<f64>, CommandError> {
         let Some(old) = old else {
             return Ok((!self.only_existing).then_some(score));
         };

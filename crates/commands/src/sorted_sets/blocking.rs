@@ -1,4 +1,4 @@
-//! Sorted set commands that can wait for a member: `BZPOPMIN`, `BZPOPMAX`, `BZMPOP`.
+//! Sorted set commands that can wait for a member: `BZPOPMIN`, `BZPOPMAX`, `BZMPOP`, `BZMOVE`.
 
 use coterie_executor::call::wait::Wait;
 use coterie_executor::spec::Positions;
@@ -7,6 +7,7 @@ use coterie_protocol::Request;
 use coterie_store::Kind;
 
 use super::pop::{End, Many, first_sorted_set, pop};
+use super::transfer::{Selection, count, transfer};
 use crate::timeout::timeout;
 
 /// `BZPOPMIN`: like `ZPOPMIN` on the first sorted set that exists; waits if there is none.
@@ -44,6 +45,23 @@ pub fn bzmpop(call: &mut Call<'_, '_>) -> CommandResult {
         return Ok(());
     }
     call.wait(Wait::new(Kind::SortedSet, timeout, many.keys))
+}
+
+/// `BZMOVE`: like `ZMOVE` from an end, but waits if the source is missing.
+pub fn bzmove(call: &mut Call<'_, '_>) -> CommandResult {
+    let request = call.request;
+    let end = End::parse(request.arg(3))?;
+    let timeout = timeout(request.arg(4))?;
+    let count = count(request.skip(5))?.unwrap_or(1);
+    if transfer(call, &Selection::Outermost(end, count))? {
+        return Ok(());
+    }
+    if request.arg(1) == request.arg(2) {
+        // No member could ever move.
+        call.reply.null_array();
+        return Ok(());
+    }
+    call.wait(Wait::new(Kind::SortedSet, timeout, 1..2))
 }
 
 /// Returns the positions of the keys of `BZMPOP`.

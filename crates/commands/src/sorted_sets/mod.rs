@@ -10,6 +10,7 @@ mod random;
 mod range;
 mod span;
 mod table;
+mod transfer;
 
 use coterie_protocol::text::DoubleFormat;
 use coterie_protocol::{ReplyWriter, RespVersion};

@@ -13,6 +13,7 @@ use coterie_store::effect::Effect;
 use smallvec::SmallVec;
 
 use super::{Form, Scored, borrowed, change, removed};
+use crate::count::positive_count;
 use crate::value::sorted_set_of;
 
 /// End of the sorted set from which members are popped.
@@ -25,7 +26,17 @@ pub enum End {
 }
 
 impl End {
-    fn event(self) -> &'static str {
+    /// Parses `MIN` or `MAX`.
+    pub fn parse(word: &[u8]) -> Result<Self, CommandError> {
+        match () {
+            () if word.eq_ignore_ascii_case(b"min") => Ok(End::Min),
+            () if word.eq_ignore_ascii_case(b"max") => Ok(End::Max),
+            () => Err(CommandError::Syntax),
+        }
+    }
+
+    /// Returns the event of a pop from this end.
+    pub fn event(self) -> &'static str {
         match self {
             End::Min => "zpopmin",
             End::Max => "zpopmax",
@@ -160,25 +171,17 @@ pub struct Many {
 impl Many {
     /// Parses the arguments from the number of keys on, which is at position `index`.
     pub fn parse(request: Request<'_>, index: usize) -> Result<Self, CommandError> {
-        let positive = |text, error| {
-            let number = parse_i64(text).filter(|number| *number > 0);
-            let number = number.ok_or(CommandError::line(error))?;
-            Ok::<_, CommandError>(usize::try_from(number).unwrap_or(usize::MAX))
-        };
-        let keys = positive(request.arg(index), "ERR numkeys should be greater than 0")?;
+        let keys = positive_count(request.arg(index))
+            .map_err(|_| CommandError::line("ERR numkeys should be greater than 0"))?;
         let keys = index + 1..keys.saturating_add(index + 1);
         let mut words = request.skip(keys.end).iter();
-        let end = match words.next().ok_or(CommandError::Syntax)? {
-            word if word.eq_ignore_ascii_case(b"min") => End::Min,
-            word if word.eq_ignore_ascii_case(b"max") => End::Max,
-            _ => return Err(CommandError::Syntax),
-        };
+        let end = End::parse(words.next().ok_or(CommandError::Syntax)?)?;
         let mut count = None;
         while let Some(word) = words.next() {
             let value = words.next().filter(|_| word.eq_ignore_ascii_case(b"count"));
             let number = value.filter(|_| count.is_none());
             let number = number.ok_or(CommandError::Syntax)?;
-            count = Some(positive(number, "ERR count should be greater than 0")?);
+            count = Some(positive_count(number)?);
         }
         let count = count.unwrap_or(1);
         Ok(Many { keys, end, count })

@@ -69,7 +69,10 @@ fn answer(call: &mut Call<'_, '_>, preset: Preset) -> CommandResult {
     let config = call.node.config.load();
     let set = sorted_set_of(call.transaction.get(call.database, query.key))?;
     let Some(set) = set else {
-        call.reply.array(0);
+        match query.must_exist {
+            true => call.reply.null_array(),
+            false => call.reply.array(0),
+        }
         return Ok(());
     };
     let ranks = query.ranks(set, is_compact_sorted_set(set, &config));
@@ -117,6 +120,8 @@ struct Query<'a> {
     /// `LIMIT`: maximum number of members; a negative number means no limit.
     limit: i64,
     with_scores: bool,
+    /// `XX`: a missing key gives null instead of no members.
+    must_exist: bool,
 }
 
 impl<'a> Query<'a> {
@@ -127,6 +132,7 @@ impl<'a> Query<'a> {
             mut reverse,
         } = preset;
         let (mut offset, mut limit, mut with_scores) = (0, -1, false);
+        let mut must_exist = false;
         let options = request.skip(3);
         let mut index = 0;
         while let Some(word) = options.get(index) {
@@ -134,6 +140,7 @@ impl<'a> Query<'a> {
             let integer = |at| parse_i64(options.arg(at)).ok_or(CommandError::NotInteger);
             match () {
                 () if is(b"withscores") && !stores => with_scores = true,
+                () if is(b"xx") && !stores => must_exist = true,
                 () if is(b"limit") && index + 2 < options.len() => {
                     offset = integer(index + 1)?;
                     limit = integer(index + 2)?;
@@ -168,6 +175,7 @@ impl<'a> Query<'a> {
             offset,
             limit,
             with_scores,
+            must_exist,
         })
     }
 

@@ -12,6 +12,7 @@ use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::ReplyWriter;
 use coterie_store::{Group, Kind, Paged, Pending, PendingState, StreamId, StreamView, Weighed};
 
+use super::budget::Budget;
 use super::change::Change;
 use super::consumer::{Attempt, Received};
 use super::id::id;
@@ -72,7 +73,8 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
         consumer,
         no_ack: reading.no_ack,
         min_idle_ms: reading.min_idle_ms,
-        limit: reading.limit(patience),
+        limit: reading.budget.limit(reading.limit(patience)),
+        budget: &reading.budget,
         is_7_0,
         offload_policy: call.offload_policy,
         loader: call.loader(),
@@ -88,7 +90,8 @@ pub fn xreadgroup(call: &mut Call<'_, '_>) -> CommandResult {
     let mut out = call.reply.part(&mut written);
     let served = super::reply::write_streams(&mut out, 0..wanted.len(), |reply, index| {
         let key = reading.key(request, index);
-        delivery.deliver(call, reply, key, wanted[index])
+        let limit = reading.budget.limit(delivery.limit);
+        Delivery { limit, ..delivery }.deliver(call, reply, key, wanted[index])
     })?;
     if !served {
         let keys = reading.keys.clone().map(|at| request.arg(at));
@@ -150,6 +153,7 @@ struct Delivery<'a> {
     no_ack: bool,
     min_idle_ms: Option<u64>,
     limit: usize,
+    budget: &'a Budget,
     is_7_0: bool,
     offload_policy: &'a OffloadPolicy,
     loader: Loader<'a>,
@@ -164,7 +168,7 @@ impl Delivery<'_> {
         key: &[u8],
         wanted: Wanted,
     ) -> Result<bool, CommandError> {
-        if wanted == Wanted::Nothing {
+        if wanted == Wanted::Nothing || self.budget.is_spent(reply.len()) {
             return Ok(false);
         }
         let now_ms = call.transaction.now_ms();
@@ -200,9 +204,11 @@ impl Delivery<'_> {
             let count = self.limit.min(available + idle.len());
             call.offload_policy.allow_part(stream, count)?;
             // The entries are written twice, and take more room in a reply than in the stream.
+            let entry_bytes = stream.element_bytes() + ENTRY_BYTES;
+            let allowed = (self.budget.bytes_max).map_or(usize::MAX, |max| max + entry_bytes);
             check_reply(
                 call.node,
-                2 * (reply.len() + count * (stream.element_bytes() + ENTRY_BYTES)),
+                2 * (reply.len() + allowed.min(count * entry_bytes)),
             )?;
         }
         reply.bulk(key);
@@ -215,12 +221,12 @@ impl Delivery<'_> {
             if !self.no_ack || !idle.is_empty() || self.is_7_0 {
                 received = Received::Pending;
             }
-            self.give_idle(&idle, stream, now_ms, reply, &mut change);
+            let claimed = self.give_idle(&idle, stream, now_ms, reply, &mut change);
             let rest = Delivery {
                 limit: self.limit - idle.len(),
                 ..*self
             };
-            idle.len() + rest.give_new(group, stream, now_ms, reply, &mut change)
+            claimed + rest.give_new(group, stream, now_ms, reply, &mut change)
         };
         reply.end_array(mark, count);
         if reply.has_overflowed() {
@@ -322,7 +328,7 @@ impl Delivery<'_> {
         Some(Duration::from_millis(min_idle_ms - longest).max(LOOKS_APART))
     }
 
-    /// Delivers entries that are pending for any consumer to this one.
+    /// Delivers entries that are pending for any consumer to this one. Returns their number.
     fn give_idle(
         &self,
         idle: &[(StreamId, &Pending)],
@@ -330,11 +336,16 @@ impl Delivery<'_> {
         now_ms: u64,
         reply: &mut ReplyWriter<'_>,
         change: &mut Change,
-    ) {
+    ) -> usize {
+        let mut count = 0;
         let entries = idle
             .iter()
             .filter_map(|(id, before)| Some((*id, stream.fields(*id)?, before)));
         for (id, fields, before) in entries {
+            if !self.budget.take(reply.len()) {
+                break;
+            }
+            count += 1;
             let idle_ms = now_ms.saturating_sub(before.delivered_ms);
             write_claimed(reply, (id, fields), idle_ms, before.deliveries);
             let pending = PendingState {
@@ -344,6 +355,7 @@ impl Delivery<'_> {
             };
             change.pending(self.group, id, &pending);
         }
+        count
     }
 
     /// Delivers the entries after the last one that the group received. Returns their number.
@@ -365,6 +377,9 @@ impl Delivery<'_> {
         };
         let mut count = 0;
         for (id, fields) in stream.entries(new).take(self.limit) {
+            if !self.budget.take(reply.len()) {
+                break;
+            }
             progress.advance(&mut state, id);
             match self.min_idle_ms {
                 Some(_) => write_claimed(reply, (id, fields), 0, 0),
@@ -393,6 +408,9 @@ impl Delivery<'_> {
     ) -> usize {
         let mut count = 0;
         for id in self.history(group, after) {
+            if !self.budget.take(reply.len()) {
+                break;
+            }
             count += 1;
             let Some(fields) = stream.fields(id) else {
                 // The entry was deleted: only its id is returned.

@@ -1,6 +1,7 @@
 //! Streams: entries in the order of their ids, and consumer groups that share the reading of them.
 
 mod add;
+mod budget;
 mod change;
 mod claim;
 mod consumer;
@@ -26,6 +27,7 @@ mod waiting;
 mod whole;
 
 pub use group_table::COMMANDS as GROUP_COMMANDS;
+pub(crate) use read::fit_reads;
 pub use table::COMMANDS;
 pub use upkeep_table::COMMANDS as UPKEEP_COMMANDS;
 pub(crate) use waiting::has_reply;

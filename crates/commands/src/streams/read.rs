@@ -8,17 +8,20 @@ use coterie_executor::cold::pages::Direction;
 use coterie_executor::spec::Positions;
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::text::parse_i64;
-use coterie_protocol::{OwnedRequest, Request};
+use coterie_protocol::{OwnedRequest, Request, frame};
 use coterie_store::{Kind, StreamId, StreamView};
 
+use super::budget::Budget;
 use super::id::id;
-use super::reply::{write_entries, write_streams};
+use super::reply::{write_entry, write_streams};
 use super::stream;
 use crate::timeout::milliseconds;
 use crate::value::stream_of;
 
 /// Maximum number of entries per stream that Redis 7.0 returns after a wait, if `COUNT` is not given.
 const COUNT_AFTER_WAITING: usize = 1000;
+/// Length of the header of a reply with one stream, `*1` or `%1`, which `MAXSIZE` does not count.
+const ONE_STREAM_BYTES: usize = 4;
 
 /// The arguments of `XREAD` and `XREADGROUP`.
 pub struct Reading<'a> {
@@ -26,6 +29,8 @@ pub struct Reading<'a> {
     pub block: Option<Option<Duration>>,
     /// Maximum number of entries per stream; 0 for no limit.
     pub count: usize,
+    /// Limits for all streams together.
+    pub budget: Budget,
     /// `NOACK`: delivered entries do not become pending.
     pub no_ack: bool,
     /// `CLAIM`: pending entries that have been idle for this many milliseconds are delivered before new ones.
@@ -45,6 +50,7 @@ impl<'a> Reading<'a> {
         let mut reading = Reading {
             block: None,
             count: 0,
+            budget: Budget::default(),
             no_ack: false,
             min_idle_ms: None,
             group: None,
@@ -60,6 +66,12 @@ impl<'a> Reading<'a> {
             } else if is("count") && more > 0 {
                 let count = parse_i64(request.arg(at + 1)).ok_or(CommandError::NotInteger)?;
                 reading.count = usize::try_from(count).unwrap_or(0);
+                at += 2;
+            } else if is("maxcount") && more > 0 {
+                reading.budget.entries_max = Some(Budget::parse("MAXCOUNT", request.arg(at + 1))?);
+                at += 2;
+            } else if is("maxsize") && more > 0 {
+                reading.budget.bytes_max = Some(Budget::parse("MAXSIZE", request.arg(at + 1))?);
                 at += 2;
             } else if is("streams") && more > 0 {
                 reading.keys = streams(request, at + 1, is_group)?;
@@ -82,6 +94,15 @@ impl<'a> Reading<'a> {
         }
         if reading.keys.is_empty() {
             return Err(CommandError::Syntax);
+        }
+        if reading
+            .budget
+            .entries_max
+            .is_some_and(|max| max < reading.count)
+        {
+            return Err(CommandError::line(
+                "ERR MAXCOUNT must be greater than or equal to COUNT",
+            ));
         }
         Ok(reading)
     }
@@ -162,6 +183,7 @@ pub fn keys(request: Request<'_>) -> Positions {
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         at += match () {
             () if is("block") || is("count") || is("claim") => 2,
+            () if is("maxcount") || is("maxsize") => 2,
             () if is("group") => 3,
             () if is("noack") => 1,
             () if is("streams") => {
@@ -209,24 +231,35 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
             _ => id(reading.id(request, index))?,
         });
     }
-    let limit = reading.limit(patience);
+    let (limit, budget, start) = (reading.limit(patience), &reading.budget, call.reply.len());
     let loader = call.loader();
     let (transaction, database) = (&mut *call.transaction, call.database);
     let served = write_streams(call.reply, 0..after.len(), |reply, index| {
         let key = reading.key(request, index);
-        if after[index] == StreamId::MAX {
+        if after[index] == StreamId::MAX || budget.is_spent(reply.len() - start) {
             return Ok(false);
         }
         let Some(stream) = stream(transaction, database, key)? else {
             return Ok(false);
         };
-        let new = loader.indices_after(stream, after[index], limit)?;
+        let new = loader.indices_after(stream, after[index], budget.limit(limit))?;
         if new.is_empty() {
             return Ok(false);
         }
         call.offload_policy.allow_part(stream, new.len())?;
         reply.bulk(key);
-        write_entries(reply, loader, stream, new, Direction::Forward)?;
+        let (mark, mut count) = (reply.begin_array(), 0);
+        loader.read(stream, new, Direction::Forward, |part, indices| {
+            for entry in part.entries(indices) {
+                if !budget.take(reply.len() - start) {
+                    return Ok(false);
+                }
+                write_entry(reply, entry);
+                count += 1;
+            }
+            Ok(!reply.has_overflowed())
+        })?;
+        reply.end_array(mark, count);
         Ok::<bool, CommandError>(true)
     })?;
     if served {
@@ -237,6 +270,56 @@ pub fn xread(call: &mut Call<'_, '_>) -> CommandResult {
         Some(request) => wait.repeating(request),
         None => wait,
     })
+}
+
+/// Makes the reads of single streams keep to the budget of their request together, given their replies. Returns whether
+/// those have too many entries.
+pub(crate) fn fit_reads(
+    request: Request<'_>,
+    reads: &mut Vec<OwnedRequest>,
+    replies: &[&[u8]],
+) -> bool {
+    let Ok(Reading { budget, .. }) = Reading::parse(request, true) else {
+        return false;
+    };
+    if budget.entries_max.is_none() && budget.bytes_max.is_none() {
+        return false;
+    }
+    let mut bytes = 0;
+    for (index, reply) in replies.iter().enumerate() {
+        let Some((head_bytes, entries)) = split_reply(reply) else {
+            continue;
+        };
+        let (mut size, was_spent) = (bytes + head_bytes, budget.is_spent(bytes));
+        let fits = |entry: &&&[u8]| {
+            let has_room = budget.take(size);
+            size += entry.len();
+            has_room
+        };
+        let count = entries.iter().take_while(fits).count();
+        if count > 0 {
+            // Also if all of them fit, since `CLAIM` may find more by the next run.
+            let mut words = Vec::from_iter(reads[index].request().iter());
+            let (at, digits) = (words.len() - 3, count.to_string());
+            words.splice(at..at, [&b"COUNT"[..], digits.as_bytes()]);
+            reads[index] = OwnedRequest::new(&words);
+        }
+        if was_spent || count < entries.len() {
+            reads.truncate(index + usize::from(count > 0));
+            return true;
+        }
+        bytes += reply.len() - ONE_STREAM_BYTES;
+    }
+    false
+}
+
+/// Returns the bytes that count before the first entry of a reply with one stream, and its entries; `None` for a null.
+fn split_reply(reply: &[u8]) -> Option<(usize, Vec<&[u8]>)> {
+    let stream = reply.get(ONE_STREAM_BYTES..)?;
+    let mut rest = stream;
+    // RESP2 has an array around the key and its entries.
+    while frame::next_token(&mut rest)?.kind != b'$' {}
+    Some((stream.len() - rest.len(), frame::elements(rest)?))
 }
 
 /// Returns the request with explicit ids in place of `$`, which means the last id at this moment; `None` if there is no

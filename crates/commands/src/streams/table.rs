@@ -14,6 +14,14 @@ pub(super) const IDS: Argument = ID.multiple();
 const START: Argument = string("start");
 const END: Argument = string("end");
 const COUNT: Argument = integer("count").after("COUNT").optional();
+const MAX_COUNT: Argument = integer("maxcount")
+    .after("MAXCOUNT")
+    .since("8.10.0")
+    .optional();
+const MAX_SIZE: Argument = integer("maxsize")
+    .after("MAXSIZE")
+    .since("8.10.0")
+    .optional();
 const MIN_IDLE: Argument = string("min-idle-time");
 const JUST_ID: Argument = word("justid", "JUSTID").optional();
 const BLOCK: Argument = integer("milliseconds").after("BLOCK").optional();
@@ -196,7 +204,7 @@ pub static COMMANDS: &[CommandSpec] = &[
         .key_specs(&[behind_streams(1)])
         .positions(Keys::Found(read::keys))
         .complexity("O(log N + M) for M of N entries, in each stream")
-        .arguments(&[COUNT, BLOCK, STREAMS]),
+        .arguments(&[COUNT, MAX_COUNT, MAX_SIZE, BLOCK, STREAMS]),
     command("xreadgroup", -7, STREAM)
         .handler(Handler::Data(deliver::xreadgroup))
         .summary(
@@ -210,6 +218,8 @@ pub static COMMANDS: &[CommandSpec] = &[
         .arguments(&[
             block("group_consumer", &[GROUP, CONSUMER]).after("GROUP"),
             COUNT,
+            MAX_COUNT,
+            MAX_SIZE,
             BLOCK,
             integer("min-idle-time")
                 .after("CLAIM")

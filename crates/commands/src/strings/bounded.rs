@@ -31,6 +31,8 @@ struct Options<'a> {
     expiry: Option<Expiry<'a>>,
     /// `ENX`: an expiry that the key has stays.
     keeps_expiry: bool,
+    /// `XX` or `NX`: whether the key must exist, or must not.
+    must_exist: Option<bool>,
 }
 
 impl<'a> Options<'a> {
@@ -44,6 +46,7 @@ impl<'a> Options<'a> {
                 Some(form) => options.expiry.replace(Expiry::At(form, value()?)).is_some(),
                 None if is(b"PERSIST") => options.expiry.replace(Expiry::Remove).is_some(),
                 None if is(b"ENX") => std::mem::replace(&mut options.keeps_expiry, true),
+                None if is(b"NX") || is(b"XX") => options.must_exist.replace(is(b"XX")).is_some(),
                 None if is(b"SATURATE") => std::mem::replace(&mut options.saturates, true),
                 None if is(b"LBOUND") => options.lower.replace(value()?).is_some(),
                 None if is(b"UBOUND") => options.upper.replace(value()?).is_some(),
@@ -63,6 +66,11 @@ impl<'a> Options<'a> {
             }
         }
         Ok(options)
+    }
+
+    /// Returns whether `NX` and `XX` allow a change.
+    fn allow(&self, exists: bool) -> bool {
+        self.must_exist.is_none_or(|must| must == exists)
     }
 
     /// Parses the bounds with `parse`. Those that are missing are the limits of the type.
@@ -131,6 +139,7 @@ fn add_integer(call: &mut Call<'_, '_>, options: &Options<'_>, by: i64) -> Comma
             .saturates
             .then(|| old.saturating_add(by).clamp(lower, upper)),
     };
+    let new = new.filter(|_| options.allow(found.is_some()));
     let added = new.map_or(Some(0), |new| new.checked_sub(old));
     let added = added.ok_or(CommandError::line("ERR applied increment would overflow"))?;
     if let Some(new) = new {
@@ -164,6 +173,7 @@ fn add_fraction(
     let sum = (old + by).value;
     let within = sum.max(lower).min(upper);
     let new = (options.saturates || within == sum && sum.is_finite()).then_some(within);
+    let new = new.filter(|_| options.allow(found.is_some()));
     let added = new.map_or(Some(long_double::ZERO), |new| long_double::add(new, -old));
     let added = added.ok_or(CommandError::line(
         "ERR applied increment would be Infinity",

@@ -78,6 +78,9 @@ pub static COMMANDS: &[CommandSpec] = &[
             )
             .optional(),
             word("enx", "ENX").optional(),
+            one_of("condition", &[word("nx", "NX"), word("xx", "XX")])
+                .since("9.2.0")
+                .optional(),
         ]),
     command("msetex", -4, STRING)
         .handler(Handler::Data(many::msetex))

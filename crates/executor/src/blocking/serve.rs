@@ -9,7 +9,7 @@ use coterie_store::{Entry, Kind};
 use super::attempt::{Attempt, Resumed};
 use crate::call::wait::Patience;
 use crate::clients::blocked::{Claim, Waiter};
-use crate::distributed::awaited;
+use crate::distributed::{awaited, has_enough};
 use crate::node::Node;
 use crate::session::Session;
 use crate::spec::Flags;
@@ -69,7 +69,10 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
                 .map_or(Kind::Stream, Entry::kind);
             expect_expiry(node, database, key, entry);
             let now_ms = node.now_ms();
-            let is_due = |it: &Waiter| kind != Kind::Stream || has_reply(it, key, entry, now_ms);
+            let is_due = |it: &Waiter| match kind {
+                Kind::Stream => has_reply(it, key, entry, now_ms),
+                _ => entry.is_some_and(|entry| has_enough(it.interest.request.request(), entry)),
+            };
             (
                 kind,
                 node.blocked.find((database, key), kind, after, is_due),

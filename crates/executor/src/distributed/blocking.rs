@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::{OwnedRequest, Request};
-use coterie_store::Kind;
+use coterie_store::{Entry, Kind};
 use futures_util::future::select_all;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
@@ -42,6 +42,8 @@ pub(super) async fn execute(mut transaction: Transaction, since: Instant) -> Vec
         origin.database,
         blocked.kind,
         BTreeSet::from_iter(&blocked.keys),
+        // One that needs many elements must not hold up those that need fewer.
+        elements_awaited(transaction.request.request.request()),
     );
     let queue = node.distributed.queue(xxh3_128(&encode(&subject)));
     let mut turn = None;
@@ -89,6 +91,7 @@ async fn await_data(transaction: &Transaction, blocked: &Blocked) {
     );
     let reads = match blocked.kind == Kind::Stream as u8 {
         true => transaction.request.by_stream(),
+        false if blocked.keys.len() == 1 => vec![transaction.request.request.clone()],
         false => Vec::new(),
     };
     let mut waits = Vec::new();
@@ -115,6 +118,17 @@ pub(crate) fn awaited(request: Request<'_>) -> Request<'_> {
     })
 }
 
+fn elements_awaited(request: Request<'_>) -> usize {
+    (Registry::installed().elements_awaited)(awaited(request))
+}
+
+/// Returns whether an entry of the kind that a request waits for may have as many elements as it needs. Waking it for fewer
+/// would have it try again and again.
+pub(crate) fn has_enough(request: Request<'_>, entry: &Entry) -> bool {
+    let needed = elements_awaited(request);
+    needed == 1 || entry.is_cold() || entry.list().is_some_and(|list| list.len() >= needed)
+}
+
 /// Handles [`AWAIT`].
 pub fn handle_await(call: &mut Call<'_, '_>) -> CommandResult {
     let kind = call
@@ -125,7 +139,7 @@ pub fn handle_await(call: &mut Call<'_, '_>) -> CommandResult {
         .and_then(Kind::from_u8)
         .ok_or(MALFORMED)?;
     let key = call.request.arg(1);
-    if kind == Kind::Stream {
+    if kind == Kind::Stream || elements_awaited(call.request) > 1 {
         call.load_values(call.database, &[key])?;
     }
     let entry = call.transaction.find(call.database, key);
@@ -136,7 +150,7 @@ pub fn handle_await(call: &mut Call<'_, '_>) -> CommandResult {
             entry,
             call.transaction.now_ms(),
         ),
-        _ => entry.is_some_and(|entry| entry.kind() == kind),
+        _ => entry.is_some_and(|entry| entry.kind() == kind && has_enough(call.request, entry)),
     };
     if !has_data {
         return call.wait(Wait::new(kind, None, 1..2));

@@ -266,6 +266,7 @@ impl Attempt {
                 .map(|key| (*key, Extent::Whole(statement.database))),
         );
         keys.extend(subsets);
+        keys.extend(self.updated_subset(statement, host).await?);
         Ok(keys)
     }
 
@@ -344,6 +345,7 @@ impl Attempt {
     }
 
     /// Reads each stream where it is. A dry run comes first if that delivers entries, since an error must prevent all.
+    /// Reads that exceed `MAXCOUNT` or `MAXSIZE` together are repeated with lower counts.
     async fn read_streams(&mut self, statement: &Statement) -> Result<Output, Abort> {
         let request = statement.request.request();
         let keys = statement.spec.keys.positions(request).range;
@@ -355,20 +357,23 @@ impl Attempt {
         if options.saturating_mul(keys.len()) > CHANGED_BYTES_MAX {
             return Err(TOO_MUCH.into());
         }
-        let (parts, mut outputs) = (statement.by_stream(), Vec::new());
-        let runs: &[bool] = if statement.spec.flags.is_write() {
-            &[true, false]
-        } else {
-            &[false]
-        };
-        for &is_dry_run in runs {
-            outputs = self.step(statement.run_each(&parts), is_dry_run).await?;
-            if let Some(failed) = outputs
+        let (mut parts, is_write) = (statement.by_stream(), statement.spec.flags.is_write());
+        let find_error = |outputs: &[Output]| {
+            outputs
                 .iter()
                 .position(|it| error_line(&it.reply).is_some())
-            {
-                return Ok(outputs.swap_remove(failed));
+        };
+        let mut outputs = self.step(statement.run_each(&parts), is_write).await?;
+        if find_error(&outputs).is_none() {
+            let replies = Vec::from_iter(outputs.iter().map(|it| it.reply.as_slice()));
+            let is_too_much =
+                (table::Registry::installed().fit_reads)(request, &mut parts, &replies);
+            if is_write || is_too_much {
+                outputs = self.step(statement.run_each(&parts), false).await?;
             }
+        }
+        if let Some(failed) = find_error(&outputs) {
+            return Ok(outputs.swap_remove(failed));
         }
         Ok(join_streams(statement, outputs))
     }

@@ -1,17 +1,18 @@
-//! Plans which members of its sources an intersection or a difference needs, so that large sets stay where they are.
+//! Plans which members of its keys an intersection, a difference or a move needs, so that large sets stay where they are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coterie_protocol::DatabaseId;
 use coterie_protocol::text::parse_i64;
+use coterie_protocol::{DatabaseId, frame};
 use coterie_store::effect::{Effect, Effects};
+use coterie_store::linearizable::intents::Changes;
 
 use super::command::Statement;
 use super::coordinator::{Abort, Attempt};
 use super::message::{Action, Extent, Output, TOO_MUCH};
-use crate::Flags;
 use crate::local::transaction::CHANGED_BYTES_MAX;
 use crate::reply::error_line;
+use crate::{Categories, Flags, KeyFlags};
 
 /// Size in bytes up to which copying a source is cheaper than another round.
 const SMALL_BYTES: u64 = 16 * 1024;
@@ -107,6 +108,44 @@ impl Attempt {
             _ => None,
         });
         Ok(members.collect())
+    }
+
+    /// Returns the part of its destination that a move between sorted sets reads: the members that it names, or that a dry run
+    /// moves. `None` for other commands, and for a destination that is missing or has another type.
+    pub(crate) async fn updated_subset<'s>(
+        &mut self,
+        statement: &'s Statement,
+        host: &[u8],
+    ) -> Result<Option<(&'s [u8], Extent)>, Abort> {
+        let (spec, database) = (statement.spec, statement.database);
+        let is_move = spec.categories.contains(Categories::SORTED_SET)
+            && (spec.key_specs.get(1)).is_some_and(|it| it.flags == KeyFlags::UPDATES);
+        if !is_move {
+            return Ok(None);
+        }
+        let request = statement.request.request();
+        let destination = request.arg(2);
+        let actions = vec![
+            (destination, Action::Measure(database, destination.to_vec())),
+            (host, statement.run(request, Changes::new())),
+        ];
+        let outputs = self.step(actions, true).await?;
+        if outputs[0].cardinality == 0 {
+            return Ok(None);
+        }
+        let pairs = frame::elements(&outputs[1].reply).unwrap_or_default();
+        let moved = pairs.into_iter().filter_map(|mut pair| {
+            frame::next_token(&mut pair)?;
+            Some(frame::next_token(&mut pair)?.content)
+        });
+        // With `XX`, the dry run moves nothing. Taking options for members too does no harm.
+        let members = BTreeSet::from_iter(moved.chain(request.iter().skip(3)));
+        let subset = Extent::Subset {
+            database,
+            cardinality: members.len(),
+            members: members.into_iter().map(Vec::from).collect(),
+        };
+        Ok(Some((destination, subset)))
     }
 
     /// Returns the sources of which the host needs only a subset.

@@ -5,7 +5,7 @@ use coterie_executor::spec::{
     one_of, word,
 };
 
-use super::SORTED_SET;
+use super::{DESTINATION, MOVE, SORTED_SET, SOURCE};
 use crate::sorted_sets::blocking;
 
 const TIMEOUT: Argument = double("timeout");
@@ -21,6 +21,17 @@ const POP_ONE: CommandSpec = SORTED_SET
 
 /// Sorted set commands that can wait.
 pub static BLOCKING_COMMANDS: &[CommandSpec] = &[
+    command("bzmove", -5, MOVE)
+        .handler(Handler::Data(blocking::bzmove))
+        .summary("Moves the members with the lowest or highest scores like ZMOVE; waits if there are none.")
+        .flags(&[Flags::GROWS, Flags::BLOCKING])
+        .arguments(&[
+            SOURCE,
+            DESTINATION,
+            one_of("where", &[word("min", "MIN"), word("max", "MAX")]),
+            TIMEOUT,
+            integer("count").after("COUNT").optional(),
+        ]),
     command("bzmpop", -5, SORTED_SET)
         .handler(Handler::Data(blocking::bzmpop))
         .summary(

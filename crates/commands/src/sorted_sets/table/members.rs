@@ -5,8 +5,8 @@ use coterie_executor::spec::{
     block, command, double, integer, one_of, pattern, string, word,
 };
 
-use super::SORTED_SET;
-use crate::sorted_sets::{add, members, pop, random};
+use super::{DESTINATION, MOVE, SORTED_SET, SOURCE};
+use crate::sorted_sets::{add, members, pop, random, transfer};
 
 const BY_POPPED: &str = "O(log N) for each result, among N members";
 const OF_RANK: &[Argument] = &[
@@ -60,6 +60,30 @@ pub static MEMBER_COMMANDS: &[CommandSpec] = &[
         .since("1.2.0")
         .complexity("O(log N) for a sorted set of N members")
         .arguments(&[KEY, integer("increment"), string("member")]),
+    command("zmove", -4, MOVE)
+        .handler(Handler::Data(transfer::zmove))
+        .summary(
+            "Moves the members with the lowest or highest scores, or those in a range of scores, to \
+             another sorted set.",
+        )
+        .flags(&[Flags::GROWS])
+        .arguments(&[
+            SOURCE,
+            DESTINATION,
+            one_of("selection", &[word("min", "MIN"), word("max", "MAX"),
+                block("score-range", &[double("min"), double("max")]).after("BYSCORE")]),
+            integer("count").after("COUNT").optional(),
+        ]),
+    command("zmovemember", -6, MOVE)
+        .handler(Handler::Data(transfer::zmovemember))
+        .summary("Moves these members to another sorted set, with their scores.")
+        .flags(&[Flags::GROWS])
+        .arguments(&[
+            SOURCE,
+            DESTINATION,
+            one_of("condition", &[word("nx", "NX"), word("xx", "XX")]).optional(),
+            block("members", &[integer("num-members"), string("member").multiple()]).after("MEMBERS"),
+        ]),
     command("zmpop", -4, SORTED_SET)
         .handler(Handler::Data(pop::zmpop))
         .summary(

@@ -13,6 +13,7 @@ const LIMIT: Argument = block("offset_count", &[integer("offset"), integer("coun
     .optional();
 
 const WITH_SCORES: Argument = word("withscores", "WITHSCORES").optional();
+const MUST_EXIST: Argument = word("xx", "XX").since("9.2.0").optional();
 
 const BY_RETURNED: &str = "O(log N + M) for M of N members";
 const BY_RETURNED_OR_LIMIT: &str = "O(log N + M) for M of N members";
@@ -62,6 +63,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
                 .since("6.2.0")
                 .optional(),
             WITH_SCORES,
+            MUST_EXIST,
         ]),
     command("zrangebylex", -4, SORTED_SET)
         .handler(Handler::Data(range::zrangebylex))
@@ -71,7 +73,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .since("2.8.9")
         .complexity(BY_RETURNED_OR_LIMIT)
         .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
-        .arguments(&[KEY, string("min"), string("max"), LIMIT]),
+        .arguments(&[KEY, string("min"), string("max"), LIMIT, MUST_EXIST]),
     command("zrangebyscore", -4, SORTED_SET)
         .handler(Handler::Data(range::zrangebyscore))
         .summary("Returns the members in a range of scores, the lowest first.")
@@ -88,6 +90,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
             double("max"),
             word("withscores", "WITHSCORES").since("2.0.0").optional(),
             LIMIT,
+            MUST_EXIST,
         ]),
     command("zrangestore", -5, SORTED_SET)
         .handler(Handler::Data(range::zrangestore))
@@ -145,7 +148,13 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .since("1.2.0")
         .complexity(BY_RETURNED)
         .deprecated("6.2.0", "`ZRANGE` with the `REV` argument")
-        .arguments(&[KEY, integer("start"), integer("stop"), WITH_SCORES]),
+        .arguments(&[
+            KEY,
+            integer("start"),
+            integer("stop"),
+            WITH_SCORES,
+            MUST_EXIST,
+        ]),
     command("zrevrangebylex", -4, SORTED_SET)
         .handler(Handler::Data(range::zrevrangebylex))
         .summary(
@@ -156,7 +165,7 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .since("2.8.9")
         .complexity(BY_RETURNED_OR_LIMIT)
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
-        .arguments(&[KEY, string("max"), string("min"), LIMIT]),
+        .arguments(&[KEY, string("max"), string("min"), LIMIT, MUST_EXIST]),
     command("zrevrangebyscore", -4, SORTED_SET)
         .handler(Handler::Data(range::zrevrangebyscore))
         .summary("Returns the members in a range of scores, the highest first.")
@@ -166,5 +175,12 @@ pub static RANGE_COMMANDS: &[CommandSpec] = &[
         .complexity(BY_RETURNED_OR_LIMIT)
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments")
         .history(&[("2.1.6", "Both ends may be left out of the range.")])
-        .arguments(&[KEY, double("max"), double("min"), WITH_SCORES, LIMIT]),
+        .arguments(&[
+            KEY,
+            double("max"),
+            double("min"),
+            WITH_SCORES,
+            LIMIT,
+            MUST_EXIST,
+        ]),
 ];
