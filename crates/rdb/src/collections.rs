@@ -10,7 +10,7 @@ use hashbrown::HashSet;
 use crate::listpack::{Item, Listpack};
 use crate::older::{intset, ziplist, zipmap};
 use crate::reader::{DecodeError, Read, Reader};
-use crate::{Dialect, FIELD_EXPIRY_MAX, Pairs, Value, kinds, stream, template};
+use crate::{Dialect, FIELD_EXPIRY_MAX, Pairs, Value, bitmap, kinds, stream, template};
 
 /// First type number that Valkey and Redis use for different types.
 const FIRST_OWN: u8 = 22;
@@ -41,6 +41,7 @@ pub fn decode_as(reader: &mut Reader<'_>, kind: u8, dialect: Dialect) -> Read<Va
             reader.charge_element(value.len())?;
             Ok(Value::String(value.into_owned()))
         }
+        kinds::BITMAP => bitmap::decode(reader).map(Value::String),
         kinds::LIST | kinds::LIST_ZIPLIST | kinds::LIST_QUICKLIST | kinds::LIST_QUICKLIST_2 => {
             list(reader, kind)
         }

@@ -9,6 +9,7 @@
 //!
 //! This crate is internal, and may change in any version.
 
+mod bitmap;
 mod checksum;
 pub mod cold;
 mod collections;
@@ -38,6 +39,7 @@ mod write;
 use coterie_store::effect::Kind;
 use crc::{CRC_64_REDIS, Crc, Table};
 
+pub use bitmap::bitmap_bytes;
 pub use checksum::checksum_of_copy;
 pub(crate) use listpack::Backlen;
 pub use listpack::{listpack_bytes, listpack_bytes_of_number};
@@ -96,8 +98,9 @@ mod kinds {
     pub(crate) const HASH_TEMPLATE_LISTPACK_ID: u8 = 30;
     pub(crate) const HASH_TEMPLATE: u8 = 31;
     pub(crate) const HASH_TEMPLATE_ID: u8 = 32;
-    /// Types of Redis 8.12, which are only passed over.
+    /// The compressed bitmaps of Redis 8.12.
     pub const BITMAP: u8 = 33;
+    /// Other types of Redis 8.12, which are only passed over.
     pub(crate) const SET_LISTPACK_UNTIL: u8 = 34;
     pub(crate) const SET_UNTIL: u8 = 35;
     pub(crate) const GCRA: u8 = 36;

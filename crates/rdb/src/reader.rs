@@ -36,6 +36,11 @@ pub enum DecodeError {
     /// The value would be too large, although its encoding is small.
     #[error("the value is too large for a write-ahead log record")]
     TooLarge,
+    /// A compressed bitmap stands for this many bytes, which no string can have.
+    #[error(
+        "the compressed bitmap would become a string of {0} bytes, but values are limited to 1 GiB"
+    )]
+    BitmapTooLarge(u64),
 }
 
 /// Result of reading.

@@ -101,8 +101,8 @@ fn templates_that_do_not_fit_their_hashes_are_damage() {
         );
     }
     assert_eq!(
-        read(&file("REDIS0016", cases[0]), 1),
-        Err(Problem::Version(16))
+        read(&file("REDIS0018", cases[0]), 1),
+        Err(Problem::Version(18))
     );
 }
 

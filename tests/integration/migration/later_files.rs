@@ -51,8 +51,7 @@ fn later_versions_and_the_hints_of_redis_enterprise_are_read() {
 
 #[test]
 fn the_types_of_a_later_redis_are_named_and_can_be_skipped() {
-    let records: [&[u8]; 7] = [
-        b"\x21\x01b\x08\x03xyz",
+    let records: [&[u8]; 6] = [
         b"\x22\x01s\0\0\0\0\0\0\0\0\x03xyz",
         b"\x23\x01t\0\0\0\0\0\0\0\0\x02\x00\x01a\x05\x01b",
         // A set whose listpack has an encoding that does not exist yet.
@@ -61,17 +60,16 @@ fn the_types_of_a_later_redis_are_named_and_can_be_skipped() {
         b"\x24\x01g\x81\0\0\0\0\0\0\0\x07",
         KEY,
     ];
-    let (bytes, (server, mut client)) = (signed(file("REDIS0017", &records)), server());
+    let (bytes, (server, mut client)) = (signed(file("REDIS0018", &records)), server());
     let errors = [
         import(&server, &bytes, "").unwrap_err(),
         first_start(&bytes, "no").err().unwrap(),
     ];
     let output = import(&server, &bytes, " --skip").unwrap();
     for text in errors.iter().chain([&output]) {
-        has(text, "keys of type bitmap: 1, such as \"b\"");
         has(text, "keys of type set with expiring members: 2");
         has(text, "keys of type gcra: 1");
-        has(text, "keys of type 20 (unknown variant, RDB version 17): 1");
+        has(text, "keys of type 20 (unknown variant, RDB version 18): 1");
     }
     assert_eq!(run(&mut client, &["KEYS *"]), "k");
     let (started, _folder) = first_start(&bytes, "yes").unwrap();

@@ -7,6 +7,7 @@ mod later_files;
 mod module_encodings;
 mod outbound;
 mod published_port;
+mod redis_8_12;
 mod setting;
 mod source;
 mod transactions;

@@ -261,6 +261,10 @@ fn decode(call: &Call<'_, '_>, payload: &[u8]) -> Result<(AnyValue, Reservation)
     call.offload_policy
         .allow_bytes(PAYLOAD_PASSES * payload.len())?;
     let verified = coterie_rdb::verified(payload).map_err(CommandError::err)?;
+    if let Some(bytes) = coterie_rdb::bitmap_bytes(verified) {
+        call.offload_policy.allow_bytes(bytes)?;
+        check_allocation(call.node, call.transaction, bytes)?;
+    }
     let memory = call
         .node
         .engine

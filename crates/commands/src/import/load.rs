@@ -10,6 +10,7 @@ use coterie_executor::metadata::indexes::{Lexicon, SearchMetadata};
 use coterie_executor::node::Node;
 use coterie_executor::node::checkpoints::is_checkpoint_due;
 use coterie_feeds::redis_replication::definitions::{VALKEY_SEARCH, is_encoded_update};
+use coterie_feeds::redis_replication::losses;
 use coterie_protocol::{DatabaseId, OwnedRequest, Request};
 use coterie_rdb::file::Item;
 use tokio::runtime::Runtime;
@@ -199,8 +200,9 @@ impl Load<'_> {
     }
 
     fn command(&mut self, database: DatabaseId, request: Request<'_>) -> Result<(), String> {
-        if is_encoded_update(request) {
-            self.report.modules.insert(VALKEY_SEARCH.to_owned());
+        let of_search = is_encoded_update(request).then_some(VALKEY_SEARCH);
+        if let Some(name) = of_search.or(losses::name_in_command(request)) {
+            self.report.modules.insert(name.to_owned());
             return Ok(());
         }
         match self.runtime.block_on(self.replay.run(database, request)) {

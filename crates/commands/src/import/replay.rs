@@ -8,11 +8,10 @@ use coterie_executor::call::bytes_max;
 use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
 use coterie_executor::pipeline::entry::execute;
-use coterie_executor::reply::{Replies, Status};
+use coterie_executor::reply::Status;
 use coterie_executor::session::Session;
 use coterie_executor::spec::{Categories, CommandSpec, Flags};
 use coterie_executor::{Pipeline, table};
-use coterie_feeds::redis_replication::list_move::ListMove;
 use coterie_feeds::redis_replication::{is_repeated_add, samples, valkey_json};
 use coterie_protocol::{DatabaseId, Request};
 use coterie_store::effect::Effect;
@@ -59,22 +58,6 @@ impl<'n> Replay<'n> {
         if is_repeated_add(request) {
             return Ok(());
         }
-        let Some(moved) = ListMove::parse(request) else {
-            return self.reply_to(database, request).await.map(drop);
-        };
-        let replies = self.reply_to(database, moved.read().request()).await?;
-        let writes = replies.iter().find_map(|it| moved.writes(it.bytes));
-        for write in writes.unwrap_or_default() {
-            self.reply_to(database, write.request()).await?;
-        }
-        Ok(())
-    }
-
-    async fn reply_to(
-        &mut self,
-        database: DatabaseId,
-        request: Request<'_>,
-    ) -> Result<Replies, String> {
         let spec = table::find(request)
             .map_err(|error| error.to_string())?
             .spec;
@@ -97,7 +80,7 @@ impl<'n> Replay<'n> {
             Some(failed) => Err(String::from_utf8_lossy(failed.error().unwrap_or_default())
                 .trim_end()
                 .into()),
-            None => Ok(replies),
+            None => Ok(()),
         }
     }
 

@@ -1,5 +1,6 @@
-//! Names the module data and other state of a snapshot that a migration leaves behind.
+//! Names the module data and other state of a source that a migration leaves behind.
 
+use coterie_protocol::Request;
 use coterie_rdb::file::{Item, NO_EVICT};
 
 use super::definitions::DICTIONARIES;
@@ -20,6 +21,14 @@ pub fn name_in<'i>(item: &'i Item<'_>) -> Option<&'i str> {
         }
         _ => None,
     }
+}
+
+/// Returns the name of the state that a command changes, if it changes only state that is left behind.
+pub fn name_in_command(request: Request<'_>) -> Option<&'static str> {
+    request
+        .get(0)?
+        .eq_ignore_ascii_case(b"bless")
+        .then_some(NO_EVICT)
 }
 
 /// Returns what to tell of such state, if there is more to it than the name of a module.

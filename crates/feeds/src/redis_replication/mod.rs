@@ -4,7 +4,6 @@
 
 pub mod definitions;
 pub mod inbound;
-pub mod list_move;
 pub mod losses;
 mod normalize;
 pub mod outbound;

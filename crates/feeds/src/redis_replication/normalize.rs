@@ -39,6 +39,11 @@ pub fn normalize(request: Request<'_>) -> Option<OwnedRequest> {
         Some(replace(request, 0, b"RESTORE"))
     } else if let Some((_, form)) = INDEX_CHANGES.iter().find(|it| is(unprefixed(name), it.0)) {
         Some(replace(request, 0, form.as_bytes()))
+    } else if is(name, "BITCONVERT") {
+        // Bitmaps are strings here, so all that remains is that a missing key becomes an empty one.
+        Some(OwnedRequest::new(&[&b"SETNX"[..], request.get(1)?, b""]))
+    } else if is(name, "BITROAROP") {
+        Some(replace(request, 0, b"BITOP"))
     } else if is(name, "LSET") {
         // Both servers use only the lower 32 bits of the index.
         let index = parse_i64(request.get(2)?).filter(|it| i32::try_from(*it).is_err())?;

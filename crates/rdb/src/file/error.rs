@@ -27,7 +27,7 @@ pub enum Problem {
     NotRdb,
     /// A later server has written the file, and the record does not have the layout that its type has had so far.
     #[error(
-        "this record of RDB version {0} is not supported (all are known up to {REDIS_VERSION_MAX} of Redis 8.10, and {VALKEY_VERSION_MAX} of Valkey 9.2)"
+        "this record of RDB version {0} is not supported (all are known up to {REDIS_VERSION_MAX} of Redis 8.12, and {VALKEY_VERSION_MAX} of Valkey 9.2)"
     )]
     Version(u16),
     /// The bytes end before the file does.
@@ -65,7 +65,7 @@ impl Problem {
 impl From<DecodeError> for Problem {
     fn from(error: DecodeError) -> Self {
         match error {
-            DecodeError::TooLarge => Problem::TooLarge,
+            DecodeError::TooLarge | DecodeError::BitmapTooLarge(_) => Problem::TooLarge,
             DecodeError::UnknownType(kind, _) => Problem::UnknownType(kind),
             DecodeError::Footer
             | DecodeError::Malformed

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::error::{FileError, Problem};
 use crate::reader::Reader;
 use crate::{
-    AnyValue, BYTES_MAX, CHECKSUM, Dialect, FOOTER_BYTES, VALKEY_VERSION, VERSION, Value,
+    AnyValue, BYTES_MAX, CHECKSUM, Dialect, FOOTER_BYTES, VALKEY_VERSION, VERSION, Value, bitmap,
     collections, kinds, module,
 };
 
@@ -187,6 +187,12 @@ impl<'a> Key<'a> {
         };
         let mut reader = Reader::new(encoded, BYTES_MAX);
         (self.kind == kinds::STRING).then(|| reader.string().ok())?
+    }
+
+    /// Returns the length of the string that it becomes, if it is a compressed bitmap.
+    pub fn bitmap_bytes(&self) -> Option<usize> {
+        (self.kind == kinds::BITMAP)
+            .then(|| bitmap::length(&mut Reader::new(&self.encoded, 0)).ok())?
     }
 
     /// Returns the value as Coterie's `RESTORE` takes it.

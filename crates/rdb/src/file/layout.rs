@@ -154,7 +154,6 @@ fn of_key(kind: u8) -> Option<&'static [Part]> {
 pub fn foreign_name(kind: u8, dialect: Dialect) -> Option<&'static str> {
     match (kind, dialect) {
         (PATH_HASH, Dialect::Valkey) => Some("pathhash"),
-        (kinds::BITMAP, _) => Some("bitmap"),
         (kinds::SET_LISTPACK_UNTIL | kinds::SET_UNTIL, _) => Some("set with expiring members"),
         (kinds::GCRA, _) => Some("gcra"),
         _ => None,

@@ -22,7 +22,7 @@ use crc::{Digest, Table};
 use crate::module::{module_name, type_of};
 use crate::reader::{Read, Reader};
 use crate::template::Templates;
-use crate::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, collections, kinds};
+use crate::{BYTES_MAX, CHECKSUM, DecodeError, Dialect, bitmap, collections, kinds};
 use large::Large;
 use layout::opcodes;
 use long::Long;
@@ -37,7 +37,7 @@ pub use trailer::Trailer;
 
 const HEADER_BYTES: usize = 9;
 /// The latest versions all of whose records are known.
-const REDIS_VERSION_MAX: u16 = 15;
+const REDIS_VERSION_MAX: u16 = 17;
 const VALKEY_VERSION_MAX: u16 = 81;
 
 /// Tells whether a file that begins with these bytes claims to be an RDB file.
@@ -313,6 +313,12 @@ impl FileReader {
             kinds::MODULE => {
                 let id = Reader::new(body.rest(), 0).number()?;
                 type_of(id).is_none().then(|| module_name(id, 9))
+            }
+            kinds::BITMAP => {
+                let length = bitmap::length(&mut Reader::new(body.rest(), 0));
+                length
+                    .is_err()
+                    .then(|| "bitmap (1 GiB or more as a string)".to_owned())
             }
             _ => layout::foreign_name(kind, self.dialect).map(String::from),
         };

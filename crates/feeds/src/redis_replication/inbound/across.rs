@@ -4,15 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use coterie_executor::spec::{Categories, CommandSpec};
+use coterie_executor::spec::{Categories, CommandSpec, KeyFlags};
 use coterie_executor::{Call, CommandResult};
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, Request, frame};
 
 use super::WHOLE;
 use super::apply::{Applier, Repeat};
-use super::trouble::{Trouble, shown};
-use crate::redis_replication::list_move::ListMove;
+use super::trouble::Trouble;
 
 /// Replies with the expiry of a key, or 0, and its value; with nothing if it is missing.
 pub fn whole(call: &mut Call<'_, '_>) -> CommandResult {
@@ -30,7 +29,7 @@ pub fn whole(call: &mut Call<'_, '_>) -> CommandResult {
     Ok(())
 }
 
-/// Applies the command. Those that move one element, or one value, have a short way.
+/// Applies the command. Those that move elements, or one value, have a short way.
 pub(crate) async fn apply(
     applier: &Applier<'_>,
     database: u64,
@@ -40,18 +39,21 @@ pub(crate) async fn apply(
     let steps = Steps { applier, database };
     let name = request.name().to_ascii_lowercase();
     let arguments: Vec<&[u8]> = request.iter().skip(1).collect();
-    if spec.categories.contains(Categories::TIMESERIES)
+    let takes_elements = (spec.key_specs.first()).is_some_and(|it| it.flags == KeyFlags::TAKES)
+        && spec
+            .categories
+            .intersects(Categories::LIST | Categories::SORTED_SET);
+    if takes_elements
+        || spec.categories.contains(Categories::TIMESERIES)
         || name.starts_with(b"rename") && steps.is_series(request.arg(1)).await?
     {
-        // Rules name their keys, so they need a distributed transaction instead of copies.
+        // These need a distributed transaction: a copy would cost far more than the elements, and rules name their keys.
         return steps
             .run(&Vec::from_iter(request.iter()), Repeat::Plain)
             .await
             .map(drop);
     }
     match (&name[..], &arguments[..]) {
-        (b"rpoplpush", [from, to]) => steps.move_element([from, to], [b"right", b"left"]).await,
-        (b"lmove", [from, to, out, into]) => steps.move_element([from, to], [out, into]).await,
         (b"smove", [from, to, member]) => {
             steps.run(&[b"SADD", to, member], Repeat::Any).await?;
             steps
@@ -71,27 +73,6 @@ pub(crate) async fn apply(
         }
         _ => steps.with_stand_ins(spec, request).await,
     }
-}
-
-pub(super) async fn move_elements(
-    applier: &Applier<'_>,
-    database: u64,
-    moved: &ListMove<'_>,
-) -> Result<(), Trouble> {
-    let read = applier.perform(database, vec![moved.read()], Repeat::Any);
-    let writes = read.await?.pop().and_then(|reply| moved.writes(&reply));
-    let missing = || {
-        Trouble::Anew(format!(
-            "the list \"{}\" is missing here",
-            shown(moved.from)
-        ))
-    };
-    for write in writes.ok_or_else(missing)? {
-        applier
-            .perform(database, vec![write], Repeat::Plain)
-            .await?;
-    }
-    Ok(())
 }
 
 /// Executes single commands in one database.
@@ -124,10 +105,6 @@ impl Steps<'_> {
             _ => vec![b"DEL", key],
         };
         self.run(&words, Repeat::Any).await.map(drop)
-    }
-
-    async fn move_element(&self, keys: [&[u8]; 2], ends: [&[u8]; 2]) -> Result<(), Trouble> {
-        move_elements(self.applier, self.database, &ListMove::of_one(keys, ends)).await
     }
 
     /// Copies the keys into the partition of the first one, executes the command there, and copies back what it changed.
@@ -173,7 +150,7 @@ impl Steps<'_> {
 }
 
 /// Returns the bytes of an encoded string; `None` for a null.
-pub(crate) fn string(reply: &[u8]) -> Option<&[u8]> {
+fn string(reply: &[u8]) -> Option<&[u8]> {
     let start = reply.iter().position(|byte| *byte == b'\n')? + 1;
     reply[start..].strip_suffix(b"\r\n")
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use coterie_executor::clients::Client;
@@ -24,8 +24,7 @@ use super::runner::note_error;
 use super::stream::Change;
 use super::trouble::{Trouble, Wish, shown, unless_halted};
 use super::{across, indexes, transaction};
-use crate::redis_replication::list_move::ListMove;
-use crate::redis_replication::{is_repeated_add, normalize, valkey_json};
+use crate::redis_replication::{is_repeated_add, losses, normalize, valkey_json};
 
 /// Time that replicas get to acknowledge a pipeline. A client's limit would turn each hiccup into a new full copy.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(20);
@@ -110,11 +109,17 @@ struct Pending {
 pub(crate) struct Applier<'a> {
     pub(crate) node: &'a Arc<Node>,
     wishes: &'a watch::Sender<Wish>,
+    /// Keeps the warning about skipped commands from being repeated for each.
+    warning: Once,
 }
 
 impl<'a> Applier<'a> {
     pub(crate) fn new(node: &'a Arc<Node>, wishes: &'a watch::Sender<Wish>) -> Self {
-        Applier { node, wishes }
+        Applier {
+            node,
+            wishes,
+            warning: Once::new(),
+        }
     }
 
     pub(super) fn is_halted(&self) -> bool {
@@ -163,15 +168,13 @@ impl<'a> Applier<'a> {
             if is_repeated_add(change.request()) {
                 continue;
             }
-            let change = normalize(change.request()).unwrap_or(change);
-            if let Some(moved) = ListMove::parse(change.request()) {
-                if !master.serves(moved.from) {
-                    return Err(resharded());
-                }
-                self.perform_all(&mut pending).await?;
-                across::move_elements(self, database, &moved).await?;
+            if let Some(loss) =
+                losses::name_in_command(change.request()).and_then(losses::explanation)
+            {
+                self.warning.call_once(|| tracing::warn!("{loss}"));
                 continue;
             }
+            let change = normalize(change.request()).unwrap_or(change);
             let spec = vetted(change.request(), master)?;
             self.check_script(spec, master)?;
             let change = match master.has_valkey_json {

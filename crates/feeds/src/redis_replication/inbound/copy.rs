@@ -170,8 +170,8 @@ impl FullCopy {
                 {
                     return key.as_foreign(error).map_err(unreadable);
                 }
-                self.least_bytes += match string {
-                    Some(value) => (key.name.len() + value.len()) as u64,
+                self.least_bytes += match string.map(|it| it.len()).or(key.bitmap_bytes()) {
+                    Some(bytes) => (key.name.len() + bytes) as u64,
                     None => key.payload().len() as u64 / PACKED_FRACTION,
                 };
             }
