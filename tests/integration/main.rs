@@ -25,6 +25,7 @@ mod migration;
 mod native;
 mod native_commands;
 mod native_users;
+mod newer_commands;
 mod pages;
 mod recorded;
 mod redis_8;

@@ -24,6 +24,11 @@ const INTENDED: &[(&[&str], &[&str], &str)] = &[
         "they take options, and are refused in transactions",
     ),
     (
+        &["move", "sismember"],
+        &["arity"],
+        "they take the options of Valkey 9.2",
+    ),
+    (
         &["subscribe", "psubscribe", "ssubscribe"],
         &["flags"],
         "clients may subscribe when memory is full, as in Redis 8.2.3",

@@ -19,6 +19,26 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ),
     (
         "redis8/server_basics",
+        "~unordered COMMAND LIST FILTERBY ACLCAT bitmap",
+        "BITRANGEINTARRAY of Redis 8.12 is listed too",
+    ),
+    (
+        "redis8/server_basics",
+        "~unordered COMMAND LIST FILTERBY PATTERN bit*",
+        "BITRANGEINTARRAY of Redis 8.12 is listed too",
+    ),
+    (
+        "redis8/server_basics",
+        "~unordered COMMAND LIST FILTERBY PATTERN BIT*",
+        "BITRANGEINTARRAY of Redis 8.12 is listed too",
+    ),
+    (
+        "redis8/acl",
+        "~unordered ACL CAT bitmap",
+        "BITRANGEINTARRAY of Redis 8.12 is listed too",
+    ),
+    (
+        "redis8/server_basics",
         "CONFIG SET port abc",
         "the port can't be changed while running, whatever the value",
     ),
