@@ -13,6 +13,7 @@ use crate::{CommandError, Deferred};
 
 type Comparison =
     fn(&Node, Request<'_>, [Vec<u8>; 2], RespVersion) -> Result<Deferred, CommandError>;
+type ReadFitter = fn(Request<'_>, &mut Vec<OwnedRequest>, &[&[u8]]) -> bool;
 type BatchSplitter = fn(Request<'_>, u64) -> Result<SplitBatch, CommandError>;
 
 /// `ITEM.BATCH` as two commands for each of its keys.
@@ -30,7 +31,7 @@ pub struct Registry {
     /// Returns whether a request that is blocked on a stream would get a reply, given a key, its entry and the time.
     pub stream_has_reply: fn(Request<'_>, &[u8], Option<&Entry>, u64) -> bool,
     /// Makes the reads of single streams keep to the limits of their request, given their replies. Returns whether those exceed them.
-    pub fit_reads: fn(Request<'_>, &mut Vec<OwnedRequest>, &[&[u8]]) -> bool,
+    pub fit_reads: ReadFitter,
     /// Returns the number of elements that a blocked request needs in its key.
     pub elements_awaited: fn(Request<'_>) -> usize,
     /// Answers `LCS`, given the RESP3 replies to a `GET` of each key.
