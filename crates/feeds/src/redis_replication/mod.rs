@@ -5,7 +5,6 @@
 pub mod definitions;
 pub mod dialect;
 pub mod inbound;
-pub mod list_move;
 pub mod losses;
 mod normalize;
 pub mod outbound;
