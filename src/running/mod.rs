@@ -19,7 +19,7 @@ use coterie_commands::config::unsaved::Unsaved;
 use coterie_commands::import::{FirstStart, NotStarted};
 use coterie_config::acl::DEFAULT_USER;
 use coterie_config::tls::{CertificateError, Certificates};
-use coterie_config::{Config, descriptors, redis_files};
+use coterie_config::{Address, Config, descriptors, redis_files};
 use coterie_disk::wal;
 use coterie_engine::tiering::{TierOptions, TierRefusal};
 use coterie_engine::{
@@ -27,6 +27,7 @@ use coterie_engine::{
 };
 use coterie_executor::metadata::configured::Configured;
 use coterie_executor::metadata::history;
+use coterie_executor::metadata::version::VERSION;
 use coterie_executor::node::checkpoints::make_checkpoint_in_turn;
 use coterie_executor::node::{Node, Phase, tiering, uses_counted};
 use coterie_executor::{blocking, upgrade};
@@ -179,13 +180,11 @@ impl Prepared {
         // Before the first client is accepted: its requests must go through the cluster, if there is one.
         let start = |report| cluster::start(&node, report);
         let cluster = http::while_starting(&node, &http_listeners, start)??;
-        if let Some(source) = &replicaof
-            && let Err(refusal) = check_followed(&node, source)
-        {
+        if let Err(refusal) = check_member(&node, replicaof.as_ref()) {
             if let Some(cluster) = &cluster {
                 let _ = cluster::wait(cluster.stop());
             }
-            return Err(refusal.into());
+            return Err(refusal);
         }
         // Only now are the settings of the cluster known, without which a zero must not end the history.
         node.settle_change_log();
@@ -369,6 +368,19 @@ fn open_ports(
             Err(error)
         }
     }
+}
+
+/// Checks the settings that depend on what the node's cluster has agreed.
+fn check_member(node: &Node, replicaof: Option<&Address>) -> Result<(), NodeError> {
+    if let Some(source) = replicaof {
+        check_followed(node, source)?;
+    }
+    // The members of a cluster that is just forming have no version yet.
+    if (VERSION.current)(node).is_some() {
+        let users = coterie_commands::config::edits::files(node).users;
+        coterie_commands::check_version_of_users(node, &users).map_err(NodeError::Users)?;
+    }
+    Ok(())
 }
 
 /// Checks the commands that the settings name, and loads their users. Blocks on the disk.

@@ -66,6 +66,7 @@ pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     let now = node.config.load_full();
     let files = reread(&now)?;
     let (next, _) = checked_settings(&files, &Unsaved::of(node, Some(&files)))?;
+    coterie_commands::check_version_of_users(node, &files.users).map_err(NodeError::Users)?;
     check_data(node, &now, &next)?;
     node.engine.check_fit(&next, 0)?;
     check_cluster(node, &now, &next)?;

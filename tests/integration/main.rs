@@ -1,5 +1,6 @@
 //! The default tier: real server processes on loopback, for an ordinary user without other tools.
 
+mod acl_roles;
 mod api;
 mod audit;
 mod backup;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use coterie_cluster::topology::{Common, Entries, Topic};
-use coterie_config::acl::Account;
+use coterie_config::acl::{Account, Principal};
 use coterie_executor::admission::permissions;
 use coterie_executor::catalog::CATALOG;
 use coterie_executor::clients::Client;
@@ -93,6 +93,7 @@ impl Proposer {
             let (mut entries, result) = draft(node)?;
             acl::agreed::renew_default(node, &node.agreed.in_force(), &mut entries);
             config::edits::note_command(node, &mut entries);
+            acl::agreed::add_roles(node, &node.agreed.in_force(), &mut entries);
             Ok((entries, result))
         };
         let result = amend(node, draft, || self.admit_again(was_on)).await;
@@ -147,6 +148,7 @@ pub fn unshared(node: &Node, common: &Common) -> Entries {
         entries.extend(acl::agreed::changed_since(node, own));
         entries.extend(config::agreed::changed_since(node, own));
         entries.retain(|(topic, name), _| common.get(*topic, name).is_none());
+        acl::agreed::add_roles(node, common, &mut entries);
     }
     let libraries = functions::agreed::unagreed(node, common);
     entries.extend(functions::agreed::entries(libraries));
@@ -172,16 +174,18 @@ pub fn compare_with_own(node: &Node) {
     if own.config.aclfile.is_some() && !added.is_empty() {
         let names = added
             .iter()
-            .map(|(_, name)| format!("'{}'", name.escape_ascii()));
+            .map(|(_, key)| Principal::of_key(key).to_string());
         tracing::warn!(
             "the cluster has users that this node's aclfile lacks (ACL LOAD deletes them, ACL SAVE adds them): {}",
             names.collect::<Vec<_>>().join(", ")
         );
     }
     let settings = config::agreed::changed_since(node, own).into_keys();
-    let names: Vec<String> = (users.into_iter().chain(settings))
-        .map(|(topic, name)| format!("{topic:?} '{}'", name.escape_ascii()))
-        .collect();
+    let settings = settings.map(|(_, name)| format!("Setting '{}'", name.escape_ascii()));
+    let users = users
+        .iter()
+        .map(|(_, key)| Principal::of_key(key).to_string());
+    let names: Vec<String> = users.chain(settings).collect();
     if !names.is_empty() {
         tracing::warn!(
             "the cluster-wide configuration overrides this node's own files and flags (coterie-ctl config reset hands it back): {}",

@@ -64,7 +64,9 @@ mod wait;
 mod watch;
 mod whole_values;
 
-pub use acl::{configured_users, known_commands, reload_users};
+pub use acl::{
+    check_version as check_version_of_users, configured_users, known_commands, reload_users,
+};
 pub use client::maintenance::{give_notice_of_drains, give_notice_of_stop};
 pub use cluster::cluster_info;
 pub use coterie::write_topology;

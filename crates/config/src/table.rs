@@ -85,7 +85,7 @@ parameters! {
         requirepass_second_file: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// Whether new users may use all pub/sub channels (allchannels) or none (resetchannels).
         acl_pubsub_default: ChannelDefault = "resetchannels", Kind::Keyword(ChannelDefault::WORDS), ClusterWide;
-        /// ACL file with one user per line; empty for none. It is read at startup and by ACL LOAD, and written by ACL
+        /// ACL file with one user or role per line; empty for none. It is read at startup and by ACL LOAD, and written by ACL
         /// SAVE. The default user keeps requirepass, unless the file gives it other passwords.
         aclfile: Option<std::path::PathBuf> = "", Kind::File, AtStart;
         /// Apply edits of the aclfile while the server runs. Unlike ACL LOAD, this changes only what was edited.
@@ -93,6 +93,9 @@ parameters! {
         /// Additional users, each as a name followed by ACL rules ("alice on >secret ~app:* +@all"). This cannot be
         /// combined with aclfile. CONFIG REWRITE writes the current users.
         user: Vec<String> = "", Kind::Lines, AtStart;
+        /// Roles that users get with the rule role=, each as a name followed by ACL rules ("reader ~app:* +@read"). This
+        /// cannot be combined with aclfile. CONFIG REWRITE writes the current roles.
+        role: Vec<String> = "", Kind::Lines, AtStart;
         /// Commands to disable, each followed by an empty new name, as in a redis.conf.
         rename_command: Vec<String> = "", Kind::Renames, AtStart;
         /// Number of refused commands and logins that ACL LOG remembers.

@@ -92,8 +92,8 @@ impl Permissions {
         let (Some(account), Ok(command)) = (&origin.user, table::find(request)) else {
             return false;
         };
-        let user = account.user();
-        let mut selectors = std::iter::once(user.root()).chain(user.selectors());
+        let permissions = account.permissions();
+        let mut selectors = permissions.selectors();
         let checked = Checked {
             command,
             request,

@@ -83,6 +83,40 @@ fn an_open_target_gets_the_default_user_of_the_backup() {
 }
 
 #[test]
+fn roles_are_restored_before_their_users_and_give_them_no_more_than_they_had() {
+    let (original, target) = (Server::start(small()), Server::start(small()));
+    let (backup, saved) = (Backup::new(), &mut original.connect());
+    run(
+        saved,
+        &[
+            "ACL SETROLE app ~app:* +get",
+            "ACL SETROLE shared +ping",
+            "ACL SETUSER app on >secret role=app",
+            "ACL SETUSER guest on >secret role=shared",
+            "ACL SETUSER plain on >secret",
+        ],
+    );
+    backup.run("backup", original.port());
+    let client = &mut target.connect();
+    run(
+        client,
+        &[
+            "ACL SETROLE shared ~* +@all db=1",
+            "ACL SETUSER plain role=shared",
+        ],
+    );
+    // The target has no file to save them to.
+    let report = backup.report("restore", target.port(), 3);
+    assert_eq!(report["users"]["restored"], json!(["app", "app"]));
+    assert_eq!(
+        report["users"]["skipped"],
+        json!(["shared", "guest", "plain"])
+    );
+    backup.report("restore --users all", target.port(), 3);
+    assert_eq!(users(client), users(saved));
+}
+
+#[test]
 fn an_export_for_an_older_server_tells_what_it_drops() {
     let (server, folder) = (Server::start(small()), Backup::new());
     run(

@@ -72,7 +72,8 @@ fn a_standby_has_the_metadata_of_its_primary_and_refuses_changes() {
     assert_eq!(status(&primary, "role"), "none");
     here.expect_ok("FLUSHALL");
     here.expect_ok("ACL SETUSER local on");
-    there.expect_ok("ACL SETUSER reader on >word ~a* +get (~b* +@read)");
+    there.expect_ok("ACL SETROLE listing ~l* +lrange");
+    there.expect_ok("ACL SETUSER reader on >word ~a* +get (~b* +@read) role=listing");
     assert_refused(
         &mut here,
         &(following(&primary) + " AUTH reader word"),

@@ -28,14 +28,14 @@ pub enum Command {
         #[command(flatten)]
         question: Question,
     },
-    /// Gives a setting or a user the value of the node's files, flags and environment
+    /// Gives a setting, a user or a role the value of the node's files, flags and environment
     ///
-    /// Users and cluster-wide settings change on all nodes. A user that the files lack is deleted.
+    /// Users, roles and cluster-wide settings change on all nodes. A user or role that the files lack is deleted.
     Reset {
         /// The kind of value
-        #[arg(value_parser = ["setting", "user"])]
+        #[arg(value_parser = ["setting", "user", "role"])]
         kind: String,
-        /// The name of the setting or user
+        /// The name of the setting, user or role
         name: String,
         #[command(flatten)]
         target: Target,

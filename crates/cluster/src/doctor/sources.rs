@@ -99,7 +99,7 @@ impl Sourced {
     }
 
     fn is_of_user(&self) -> bool {
-        self.name.starts_with("user ")
+        self.name.starts_with("user ") || self.name.starts_with("role ")
     }
 }
 

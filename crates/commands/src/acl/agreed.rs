@@ -1,14 +1,16 @@
-//! Users as entries of the cluster's agreement.
+//! Users and roles as entries of the cluster's agreement, by their [keys](Principal::key).
 //!
 //! A value is empty for a deleted user. Otherwise it is the user's rules, with hashes in place of passwords, then a line
 //! break, then the digest of the `ACL SETUSER` that made them, if one did.
 
+use std::collections::BTreeSet;
+
 use coterie_cluster::topology::{Common, Entries, Topic};
-use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
+use coterie_config::acl::{DEFAULT_USER, PasswordHash, Principal, User};
 use coterie_executor::metadata::agreed::Own;
 use coterie_executor::node::Node;
 
-use super::users::{end_clients, end_listeners};
+use super::users::disconnect;
 
 /// A topic and a name, with their value.
 type Entry = ((Topic, Vec<u8>), Vec<u8>);
@@ -64,15 +66,31 @@ pub fn decode(node: &Node, name: &[u8], value: &[u8]) -> Option<User> {
 
 /// Applies the users that have changed since `earlier`.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
-    let mut gone = Vec::new();
-    for (name, value) in common.since(earlier, Topic::User) {
-        match decode(node, name, value) {
-            Some(user) => end_listeners(node, &node.acl.set(name, user)),
-            None if name == DEFAULT_USER => {}
-            None => gone.extend(node.acl.remove(name)),
+    let changed = common.since(earlier, Topic::User);
+    let changes = changed.map(|(key, value)| (key.to_vec(), decode(node, key, value)));
+    let changes = changes.collect();
+    let affected = node.acl.directory().apply(changes);
+    disconnect(node, &affected);
+}
+
+/// Adds to a draft those roles of its users that have no entry yet, since they may be in this node's files only.
+pub fn add_roles(node: &Node, common: &Common, entries: &mut Entries) {
+    let users = entries
+        .iter()
+        .filter(|((topic, _), _)| *topic == Topic::User);
+    let users = users.filter_map(|((_, key), value)| decode(node, key, value));
+    let mut keys = BTreeSet::<Vec<u8>>::new();
+    for user in users {
+        keys.extend(user.roles().iter().map(|it| Principal::Role(it).key()));
+    }
+    for key in keys {
+        if common.get(Topic::User, &key).is_none()
+            && let Some(role) = node.acl.rules_of(&key)
+        {
+            let (name, value) = entry(&key, &role, b"");
+            entries.entry(name).or_insert(value);
         }
     }
-    end_clients(node, &gone);
 }
 
 /// Gives the default user the passwords of the node's own files, if the agreed one needs none.
@@ -84,7 +102,7 @@ pub fn keep_own_password(node: &Node, own: &Own) {
     {
         tracing::warn!("the cluster's default user has no password: this node keeps its own");
         user.copy_passwords(own);
-        node.acl.set(DEFAULT_USER, user);
+        node.acl.set(DEFAULT_USER, Some(user));
     }
 }
 

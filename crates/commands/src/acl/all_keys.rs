@@ -47,9 +47,9 @@ fn has_selector(call: &Control<'_, '_>, fits: impl Fn(&Selector) -> bool) -> boo
     let Some(account) = &call.session.origin.user else {
         return true;
     };
-    let (user, request) = (account.user(), call.request);
+    let (permissions, request) = (account.permissions(), call.request);
     table::find(request).is_ok_and(|command| {
-        let mut selectors = std::iter::once(user.root()).chain(user.selectors());
+        let mut selectors = permissions.selectors();
         let checked = Checked::new(call.node, call.session.origin.database, (command, request));
         selectors.any(|it| fits(it) && it.check(&checked).is_ok())
     })

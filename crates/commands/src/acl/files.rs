@@ -1,21 +1,22 @@
-//! Users in files: `aclfile`, which `ACL LOAD` reads and `ACL SAVE` writes, and the setting `user`.
+//! Users in files: `aclfile`, which `ACL LOAD` reads and `ACL SAVE` writes, and the settings `user` and `role`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use coterie_base::offload::{offload, try_offload};
 use coterie_base::text::plain;
-use coterie_config::acl::file::{Users, parse};
-use coterie_config::acl::{DEFAULT_USER, Dialect, User};
+use coterie_config::acl::file::{Users, parse, parse_all};
+use coterie_config::acl::{DEFAULT_USER, Dialect, Principal, User};
 use coterie_config::{Config, replace_file};
 use coterie_executor::admission::denial::dialect;
 use coterie_executor::admission::region::check_primary;
 use coterie_executor::node::Node;
 use coterie_executor::{CommandError, Control, Deferred};
 use coterie_feeds::regions::control::users::note_configured;
+use coterie_protocol::internal::Capability;
 
 use super::mounted::set_passwords;
-use super::users::{all_channels, end_clients, end_listeners};
+use super::users::{all_channels, disconnect, is_new};
 use super::{agreed, known_commands};
 use crate::agreement::Proposer;
 use crate::config::edits;
@@ -27,8 +28,6 @@ const NO_FILE: CommandError = CommandError::line(
 );
 const NOT_SAVED: &str =
     "There was an error trying to save the ACLs. Please check the server logs for more information";
-const BOTH: &str =
-    "users are defined by both the setting 'user' and 'aclfile': only one of them is allowed";
 
 /// Returns the users that a start with these settings has. Blocks on the disk.
 ///
@@ -36,17 +35,19 @@ const BOTH: &str =
 /// The users can't be loaded. The text contains all errors.
 pub fn configured_users(config: &Config) -> Result<Users, String> {
     let mut users = match &config.aclfile {
-        Some(_) if !config.user.is_empty() => return Err(BOTH.to_owned()),
+        Some(_) if !config.user.is_empty() => return Err(both("user")),
+        Some(_) if !config.role.is_empty() => return Err(both("role")),
         Some(path) => read(config, path)?,
         None => {
-            let lines = config.user.iter().map(|line| format!("user {line}\n"));
-            let text: String = lines.collect();
-            parse(
-                known_commands(),
-                "setting 'user'",
-                text.as_bytes(),
-                all_channels(config),
-            )?
+            let text = |kind: &str, lines: &[String]| {
+                String::from_iter(lines.iter().map(|line| format!("{kind} {line}\n")))
+            };
+            let (users, roles) = (text("user", &config.user), text("role", &config.role));
+            let texts = [
+                ("setting 'user'", users.as_bytes()),
+                ("setting 'role'", roles.as_bytes()),
+            ];
+            parse_all(known_commands(), &texts, all_channels(config))?
         }
     };
     let default = users.entry(DEFAULT_USER.to_vec());
@@ -55,11 +56,35 @@ pub fn configured_users(config: &Config) -> Result<Users, String> {
     Ok(users)
 }
 
+fn both(kind: &str) -> String {
+    format!(
+        "{kind}s are defined by both the setting '{kind}' and 'aclfile': only one of them is allowed"
+    )
+}
+
+/// Refuses the users of files if the node can still be rolled back to a release that could not read them.
+///
+/// # Errors
+/// The text names the first such user or role.
+pub fn check_version(node: &Node, users: &Users) -> Result<(), String> {
+    // Unlike the cluster version, this is known at the start. It is raised just before that.
+    let oldest = node.engine.log().format().version;
+    match users.iter().find(|(key, user)| is_new(key, user)) {
+        Some((key, _)) if !oldest.has(Capability::NewerRedis) => Err(format!(
+            "The previous version of Coterie can't read the {}, because it lacks roles and the newest commands. Finalize \
+             the upgrade first",
+            Principal::of_key(key)
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the users that `ACL LOAD` puts in force. The default user is among them only if the file names it, and otherwise
 /// stays as it is. Blocks on the disk.
 fn users_to_load(node: &Node, path: &Path) -> Result<Users, String> {
     let config = node.config.load_full();
     let mut users = read(&config, path)?;
+    check_version(node, &users)?;
     set_passwords(&config, &mut users).map(|()| users)
 }
 
@@ -98,11 +123,9 @@ fn note_aclfile(node: &Node) {
 
 /// Replaces the users of this node, and disconnects the clients that have lost theirs.
 pub(crate) fn replace_users(node: &Node, users: Users, dialect: Dialect) {
-    let gone = node.acl.load(users, dialect);
+    let affected = node.acl.load(users, dialect);
     node.note_metadata();
-    end_clients(node, &gone);
-    let accounts: Vec<_> = node.acl.accounts().values().cloned().collect();
-    accounts.iter().for_each(|it| end_listeners(node, it));
+    disconnect(node, &affected);
 }
 
 /// Replaces the users of the whole cluster by those of this node's file.

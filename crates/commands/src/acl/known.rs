@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use coterie_config::acl::KnownCommands;
+use coterie_config::acl::{Age, KnownCommands};
 use coterie_executor::spec::{CommandSpec, Flags, categories};
 use coterie_executor::table;
 
@@ -14,16 +14,22 @@ pub fn known_commands() -> &'static KnownCommands {
     KNOWN.get_or_init(|| {
         register();
         let own = table::all().iter().map(|command| command.spec);
-        let own = own.map(|spec| (spec.name, categories::of(spec), is_of_redis(spec)));
+        let own = own.map(|spec| (spec.name, categories::of(spec), age(spec)));
         KnownCommands::new(categories::names().collect(), own)
     })
 }
 
-/// Returns whether Redis 7.0 has a command.
-fn is_of_redis(spec: &CommandSpec) -> bool {
+/// Returns who knows a command, by the version of Redis or Valkey that has introduced it. The last release has the commands of
+/// Redis 8.8 and Valkey 9.1.
+fn age(spec: &CommandSpec) -> Age {
     let mut numbers = spec.docs.since.split('.').map(|it| it.parse().unwrap_or(0));
     let since: (u32, u32) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    !spec.flags.contains(Flags::INTERNAL) && !spec.name.starts_with("coterie.") && since <= (7, 0)
+    let is_ours = spec.flags.contains(Flags::INTERNAL) || spec.name.starts_with("coterie.");
+    match since {
+        (8, 10..) | (9, 2..) => Age::New,
+        _ if is_ours || since > (7, 0) => Age::Released,
+        _ => Age::Redis7,
+    }
 }
 
 #[cfg(test)]
@@ -41,10 +47,15 @@ mod tests {
     }
 
     #[test]
-    fn only_commands_of_redis_take_part_in_the_choice_of_a_form() {
+    fn the_age_of_a_command_follows_from_its_first_version() {
         let known = known_commands();
-        let is_redis = |name: &str| known.all()[known.find(name.as_bytes()).unwrap()].is_redis;
-        assert!(is_redis("get") && is_redis("client|list") && is_redis("replicaof"));
-        assert!(!is_redis("coterie.consistency"));
+        let age = |name: &str| known.all()[known.find(name.as_bytes()).unwrap()].age;
+        assert_eq!(
+            ["get", "client|list", "replicaof"].map(age),
+            [Age::Redis7; 3]
+        );
+        let released = ["coterie.consistency", "increx", "delifeq", "trimslots"];
+        assert_eq!(released.map(age), [Age::Released; 4]);
+        assert_eq!(["acl|setrole", "lmovem", "phset"].map(age), [Age::New; 3]);
     }
 }

@@ -1,7 +1,8 @@
-//! `ACL`: users and their permissions.
+//! `ACL`: users, roles and their permissions.
 
 pub(crate) mod agreed;
 mod all_keys;
+mod describe;
 mod files;
 mod known;
 mod mounted;
@@ -20,12 +21,12 @@ use coterie_protocol::{OwnedRequest, ReplyWriter};
 use crate::help::{help as list_of, wrong_subcommand};
 
 pub(crate) use all_keys::{admit_copy, admit_replica, admit_restore, reads_all_keys};
-pub use files::configured_users;
 pub(crate) use files::replace_users;
+pub use files::{check_version, configured_users};
 pub use known::known_commands;
 pub use mounted::reload_users;
 pub use table::COMMANDS;
-pub(crate) use users::change_user;
+pub(crate) use users::change_users;
 
 /// Length of a generated password in bits: the default, and the maximum.
 const PASSWORD_BITS: i64 = 256;
@@ -192,22 +193,30 @@ fn help(call: &mut Control<'_, '_>) -> CommandResult {
         &[
             "CAT [<category>]",
             "    List the categories of commands, or the commands of one.",
+            "DELROLE <rolename> [<rolename> ...]",
+            "    Remove roles that no user has.",
             "DELUSER <username> [<username> ...]",
             "    Remove users and close their connections.",
             "DRYRUN <username> <command> [<arg> ...]",
             "    Tell whether a user may execute a command, without executing it.",
             "GENPASS [<bits>]",
             "    Make up a password.",
+            "GETROLE <rolename>",
+            "    Describe a role, and name its users.",
             "GETUSER <username>",
             "    Describe a user.",
             "LIST",
-            "    List all users with their rules, as in a file.",
+            "    List all roles and users with their rules, as in a file.",
             "LOAD",
             "    Replace all users by those of the file.",
             "LOG [<count> | RESET]",
             "    Tell what was refused lately, or forget it.",
+            "ROLES",
+            "    List the names of all roles.",
             "SAVE",
             "    Write all users to the file.",
+            "SETROLE <rolename> <rule> [<rule> ...]",
+            "    Change a role's rules, or add a role.",
             "SETUSER <username> <rule> [<rule> ...]",
             "    Change a user's rules, or add a user.",
             "USERS",

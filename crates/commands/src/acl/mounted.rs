@@ -14,7 +14,7 @@ use coterie_config::acl::DEFAULT_USER;
 use coterie_config::acl::file::Users;
 use coterie_executor::node::Node;
 
-use super::configured_users;
+use super::{check_version, configured_users};
 use crate::config::edits;
 
 /// Interval at which the files are read.
@@ -116,6 +116,7 @@ fn reload(node: &Node) -> Result<(), String> {
         );
     }
     if next.users != base.users {
+        check_version(node, &next.users)?;
         edits::note_files(node, next, None);
         let event = Event::new(Kind::Users, "the users were reloaded");
         node.audit.record(event.because("their files have changed"));

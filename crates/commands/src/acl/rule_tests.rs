@@ -1,9 +1,7 @@
 //! Tests of what ACL rules mean.
 
-use std::sync::Arc;
-
 use coterie_config::acl::file::{self, Users};
-use coterie_config::acl::{Acl, Denied, Dialect, User, merge_selectors};
+use coterie_config::acl::{Acl, Denied, Dialect, Permissions, User, merge_selectors};
 use coterie_executor::admission::access::Checked;
 use coterie_executor::spec::Databases;
 use coterie_executor::{Flags, table};
@@ -30,7 +28,7 @@ fn check(user: &User, request: &str) -> Result<(), Denied> {
     let words: Vec<&str> = request.split(' ').collect();
     let request = OwnedRequest::new(&words);
     let command = table::find(request.request()).expect("a command");
-    user.check(&Checked {
+    Permissions::from(user.clone()).check(&Checked {
         command,
         request: request.request(),
         database: DatabaseId::DEFAULT,
@@ -47,9 +45,9 @@ fn a_new_user_may_do_nothing_but_log_in() {
     let user = user("on");
     assert_eq!(check(&user, "PING"), Err(Denied::Command));
     assert_eq!(check(&user, "AUTH x"), Ok(()));
-    assert!(!user.accepts(b"") && !user.is_unrestricted());
+    assert!(!user.accepts(b"") && !Permissions::from(user).is_unrestricted());
     assert!(
-        User::everyone(known_commands()).is_unrestricted()
+        Permissions::from(User::everyone(known_commands())).is_unrestricted()
             && User::everyone(known_commands()).accepts(b"whatever")
     );
 }
@@ -113,12 +111,25 @@ fn patterns_are_listened_to_by_their_names() {
 #[test]
 fn whoever_is_removed_loses_all_rights_at_once() {
     let acl = Acl::without(known_commands(), &[], b"");
-    let account = Arc::new(acl.account(b"alice", user("on nopass +@all ~* &*")));
-    acl.accounts().insert(b"alice".to_vec(), account.clone());
+    acl.set(b"alice", Some(user("on nopass +@all ~* &*")));
+    let account = acl.get(b"alice").expect("an account");
     assert!(account.is_unrestricted() && acl.authenticate(b"alice", b"").is_some());
-    acl.remove(b"alice");
+    acl.set(b"alice", None);
     assert!(!account.is_unrestricted() && !account.is_open());
     assert!(acl.authenticate(b"alice", b"").is_none());
+}
+
+#[test]
+fn a_missing_role_allows_nothing_and_is_not_saved() {
+    let acl = Acl::without(known_commands(), &[], b"");
+    acl.set(b"role all", Some(user("+@all ~* &*")));
+    acl.set(b"alice", Some(user("on role=all")));
+    let account = acl.get(b"alice").expect("an account");
+    assert!(account.is_unrestricted());
+    acl.set(b"role all", None);
+    assert!(!account.is_unrestricted());
+    let saved = parse("users.acl", &acl.text(), false).expect("users");
+    assert_eq!(saved[&b"alice"[..]], user("on"));
 }
 
 #[test]
@@ -153,6 +164,20 @@ fn a_file_is_read_whole_or_not_at_all() {
         (
             "user a (+get",
             "users.acl:1: Unmatched parenthesis in selector definition. ",
+        ),
+        ("role", "users.acl:1: role line requires a role name. "),
+        ("role a >secret", "users.acl:1: Syntax error. "),
+        (
+            "role a\nuser a\nrole a",
+            "WARNING: Duplicate role 'a' found on line 3. ",
+        ),
+        (
+            "role a,b",
+            "users.acl:1: invalid role name 'a,b': Role names can't contain commas. ",
+        ),
+        (
+            "user a role=a",
+            "users.acl:1: The specified ACL role does not exist. ",
         ),
     ] {
         assert_eq!(

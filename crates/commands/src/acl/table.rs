@@ -5,8 +5,9 @@ use coterie_executor::spec::{
     string, word,
 };
 
+use super::describe::{getrole, getuser, list, roles, users};
 use super::files::{load_command, save_command};
-use super::users::{deluser, getuser, list, setuser, users};
+use super::users::{delrole, deluser, setrole, setuser};
 use super::{cat, dryrun, genpass, help, log, whoami};
 
 /// Common properties of the subcommands of `ACL`.
@@ -31,6 +32,15 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Lists the categories of commands, or the commands of one.")
         .flags(&[Flags::NOSCRIPT])
         .arguments(&[string("categoryname").optional()]),
+    command("acl|delrole", -3, ADMIN)
+        .handler(Handler::Agreed(delrole))
+        .summary("Removes roles that no user has.")
+        .audited(Audit::Users)
+        .secrets(Secrets::None)
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .since("9.2.0")
+        .complexity("O(N) for N users")
+        .arguments(&[string("rolename").multiple()]),
     command("acl|deluser", -3, ADMIN)
         .handler(Handler::Agreed(deluser))
         .summary("Removes users, and closes their connections.")
@@ -54,6 +64,13 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Generates a random password.")
         .flags(&[Flags::NOSCRIPT])
         .arguments(&[integer("bits").optional()]),
+    command("acl|getrole", 3, ADMIN)
+        .handler(Handler::Control(getrole))
+        .summary("Describes a role: its permissions and its users.")
+        .secrets(Secrets::None)
+        .since("9.2.0")
+        .complexity("O(N) for N users")
+        .arguments(&[string("rolename")]),
     command("acl|getuser", 3, ADMIN)
         .with_stale_users()
         .handler(Handler::Control(getuser))
@@ -71,7 +88,7 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Lists the subcommands."),
     command("acl|list", 2, ADMIN)
         .handler(Handler::Control(list))
-        .summary("Lists all users with their rules, in the format of the ACL file.")
+        .summary("Lists all roles and users with their rules, in the format of the ACL file.")
         .complexity("O(N) for N users"),
     command("acl|load", 2, ADMIN)
         .handler(Handler::Deferred(load_command))
@@ -84,12 +101,26 @@ static SUBCOMMANDS: &[CommandSpec] = &[
         .secrets(Secrets::None)
         .complexity("O(N) for N entries")
         .arguments(&[one_of("operation", &[integer("count"), word("reset", "RESET")]).optional()]),
+    command("acl|roles", 2, ADMIN)
+        .handler(Handler::Control(roles))
+        .summary("Lists the names of all roles.")
+        .since("9.2.0")
+        .complexity("O(N) for N users and roles"),
     command("acl|save", 2, ADMIN)
         .handler(Handler::Deferred(save_command))
         .summary("Writes all users to the ACL file.")
         .audited(Audit::Users)
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .complexity("O(N) for N users"),
+    command("acl|setrole", -3, ADMIN)
+        .handler(Handler::Agreed(setrole))
+        .summary("Adds a role, or changes its rules for all users that have it.")
+        .audited(Audit::Users)
+        .secrets(Secrets::UserRules)
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .since("9.2.0")
+        .complexity("O(N+M) for N rules and M users")
+        .arguments(&[string("rolename"), string("rule").zero_or_more()]),
     command("acl|setuser", -3, ADMIN)
         .handler(Handler::Agreed(setuser))
         .summary("Adds a user, or changes its rules.")

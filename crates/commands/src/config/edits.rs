@@ -8,7 +8,7 @@ use coterie_base::lock::Mutex;
 use coterie_cluster::topology::{Common, Entries, Topic};
 use coterie_cluster::transport::endpoint::encode;
 use coterie_config::Config;
-use coterie_config::acl::User;
+use coterie_config::acl::{Directory, Principal, User};
 use coterie_executor::CommandResult;
 use coterie_executor::cluster::{ClusterView, Liveness, own_id};
 use coterie_executor::consensus::agree_for_node;
@@ -63,7 +63,7 @@ pub(crate) fn present(node: &Node) -> Configured {
 }
 
 /// Returns what the node's files said when it last read or wrote them.
-pub(crate) fn files(node: &Node) -> Configured {
+pub fn files(node: &Node) -> Configured {
     let files = node.configured.lock().clone();
     files.unwrap_or_else(|| present(node))
 }
@@ -97,11 +97,21 @@ pub fn anticipate(node: &Node) {
         return;
     }
     let (files, (_, items)) = (files(node), draft_with(node, |_| false));
-    for (name, parts) in by_user(&items) {
-        let Ok(()) = acl::change_user::<Infallible>(node, name, |user| {
-            Ok(merged(user, files.users.get(name), &parts))
+    merge_here(node, &files, &items, |_| true);
+}
+
+/// Gives parts of this node's users and roles their values in the files, all in one step.
+fn merge_here(node: &Node, files: &Configured, items: &[Item], takes: impl Fn(&[u8]) -> bool) {
+    let draft = |present: &Directory| {
+        let edited = by_user(items).into_iter().filter(|(key, _)| takes(key));
+        let changes = edited.map(|(key, parts)| {
+            let user = present.get(Principal::of_key(key));
+            let user = merged(user.as_deref(), files.users.get(key), &parts);
+            (key.to_vec(), user)
         });
-    }
+        Ok(changes.collect())
+    };
+    let Ok(()) = acl::change_users::<Infallible>(node, draft);
 }
 
 /// Compares a starting member's files with the entries that it had when it stopped. It may have saved them while it had no
@@ -123,18 +133,15 @@ pub fn note_stored(node: &Node, stored: &Common) {
 
 /// Gives parts of users their values in the files, unless the cluster has an entry for the user. Blocks on the disk.
 pub(super) fn apply_to_own_users(node: &Node, files: &Configured, items: &[Item]) {
-    for (name, parts) in by_user(items) {
-        let Ok(()) = acl::change_user::<Infallible>(node, name, |user| {
-            // The consensus knows of an entry that is being put in force at this moment.
-            let has = |common: &Common| common.get(Topic::User, name).is_some();
-            let is_agreed = has(&node.agreed.in_force())
-                || node
-                    .cluster()
-                    .is_some_and(|it| has(&it.agreed_topology().common));
-            let parts = if is_agreed { &[] } else { &parts[..] };
-            Ok(merged(user, files.users.get(name), parts))
-        });
-    }
+    merge_here(node, files, items, |key| {
+        // The consensus knows of an entry that is being put in force at this moment.
+        let has = |common: &Common| common.get(Topic::User, key).is_some();
+        let is_agreed = has(&node.agreed.in_force())
+            || node
+                .cluster()
+                .is_some_and(|it| has(&it.agreed_topology().common));
+        !is_agreed
+    });
     if !items.is_empty()
         && let Err(error) = control::users::refresh(node)
     {
@@ -156,7 +163,7 @@ pub(super) fn entries(node: &Node, files: &Configured, items: &[Item]) -> Entrie
         }
     }
     for (name, parts) in by_user(items) {
-        let user = node.acl.get(name).map(|it| it.user());
+        let user = node.acl.rules_of(name);
         entries.extend([
             match merged(user.as_deref(), files.users.get(name), &parts) {
                 Some(user) => acl::agreed::entry(name, &user, b""),
@@ -230,6 +237,10 @@ fn draft_with(node: &Node, is_down: impl Fn(NodeId) -> bool + Copy) -> (Entries,
         return Default::default();
     };
     let (files, mut history) = (files(node), history(node));
+    // The start of this node is about to fail, and other members might not read the entries.
+    if acl::check_version(node, &files.users).is_err() {
+        return Default::default();
+    }
     let saved = saved_items(node).lock().clone();
     let (stated, members) = (
         all_stated(&files),
@@ -237,8 +248,10 @@ fn draft_with(node: &Node, is_down: impl Fn(NodeId) -> bool + Copy) -> (Entries,
     );
     let kind = |item: &Item| match item {
         _ if saved.contains(item) => Edit::Saved,
+        // Like any other permission, a role must outlast the edits that take it from its users.
+        Item::User(name, _) if Principal::of_key(name).is_role() => Edit::Other,
         Item::User(name, part) => {
-            let user = node.acl.get(name).map(|it| it.user());
+            let user = node.acl.rules_of(name);
             match revokes(user.as_deref(), files.users.get(name), *part) {
                 true => Edit::Revocation,
                 false => Edit::Other,
@@ -261,6 +274,7 @@ fn draft_with(node: &Node, is_down: impl Fn(NodeId) -> bool + Copy) -> (Entries,
     // A standby has the users of its primary.
     items.retain(|it| matches!(it, Item::Setting(_)) || !node.region.is_read_only());
     let mut entries = entries(node, &files, &items);
+    acl::agreed::add_roles(node, &node.agreed.in_force(), &mut entries);
     add_history(node, history, &mut entries);
     (entries, items)
 }
@@ -305,7 +319,7 @@ pub(crate) fn note_command(node: &Node, entries: &mut Entries) {
         match topic {
             Topic::Setting => history.command(&Item::Setting(String::from_utf8_lossy(name).into())),
             Topic::User => {
-                let user = node.acl.get(name).map(|it| it.user());
+                let user = node.acl.rules_of(name);
                 let parts = Part::changed(
                     user.as_deref(),
                     acl::agreed::decode(node, name, value).as_ref(),

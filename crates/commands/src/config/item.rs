@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use coterie_config::Config;
-use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
+use coterie_config::acl::{DEFAULT_USER, PasswordHash, Principal, User};
 use coterie_executor::metadata::configured::Configured;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -64,6 +64,7 @@ pub fn merged(user: Option<&User>, in_files: Option<&User>, parts: &[Part]) -> O
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Item {
     Setting(String),
+    /// A part of the user or role with a [key](Principal::key).
     User(Vec<u8>, Part),
 }
 
@@ -119,7 +120,9 @@ impl fmt::Display for Item {
             Item::Setting(name) => formatter.write_str(name),
             Item::User(name, part) => {
                 let part = format!("{part:?}").to_lowercase();
-                write!(formatter, "user {} {part}", String::from_utf8_lossy(name))
+                let principal = Principal::of_key(name);
+                let name = String::from_utf8_lossy(principal.name());
+                write!(formatter, "{} {name} {part}", principal.kind())
             }
         }
     }

@@ -1,8 +1,8 @@
-//! Hands a setting or a user back to the files: `COTERIE.CONFIG RESET`.
+//! Hands a setting, a user or a role back to the files: `COTERIE.CONFIG RESET`.
 
 use coterie_base::offload::try_offload;
 use coterie_config::Config;
-use coterie_config::acl::DEFAULT_USER;
+use coterie_config::acl::{DEFAULT_USER, Principal};
 use coterie_executor::admission::region::check_primary;
 use coterie_executor::consensus::NOT_BEGUN;
 use coterie_executor::metadata::configured::Configured;
@@ -34,11 +34,19 @@ pub fn setting(call: &mut Control<'_, '_>, name: &[u8]) -> Result<Option<Deferre
     super::set_pairs(call, &[(name.as_bytes(), value.as_bytes())])
 }
 
-pub fn user(call: &Control<'_, '_>, name: &[u8]) -> Result<Option<Deferred>, CommandError> {
-    if call.node.acl.get(name).is_none() && !edits::files(call.node).users.contains_key(name) {
-        return Err(CommandError::err("There is no user with this name"));
+pub fn rules(
+    call: &Control<'_, '_>,
+    principal: Principal<'_>,
+) -> Result<Option<Deferred>, CommandError> {
+    let (node, key) = (call.node, principal.key());
+    let exists = node.acl.rules_of(&key).is_some() || edits::files(node).users.contains_key(&key);
+    if !exists || principal.name_error().is_some() {
+        let kind = principal.kind();
+        return Err(CommandError::err(format_args!(
+            "There is no {kind} with this name"
+        )));
     }
-    Ok(Some(reset(call, Item::of_user(name).into())))
+    Ok(Some(reset(call, Item::of_user(&key).into())))
 }
 
 fn reset(call: &Control<'_, '_>, items: Vec<Item>) -> Deferred {
@@ -81,7 +89,7 @@ fn checked_files(node: &Node, items: &[Item]) -> Result<Configured, CommandError
     }
     for (name, parts) in by_user(items) {
         check_primary(node)?;
-        let present = node.acl.get(name).map(|it| it.user());
+        let present = node.acl.rules_of(name);
         let Some(next) = merged(present.as_deref(), files.users.get(name), &parts) else {
             continue;
         };

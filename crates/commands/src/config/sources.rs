@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use coterie_cluster::doctor::sources::{OTHER_NODE, PRIMARY, Sourced};
-use coterie_config::acl::{DEFAULT_USER, PasswordHash, User};
+use coterie_config::acl::{DEFAULT_USER, PasswordHash, Principal, User};
 use coterie_config::{Config, Durability, Redirect, Secret, Source, log_durability};
 use coterie_executor::cluster::{is_cluster, own_id};
 use coterie_executor::metadata::configured::Configured;
@@ -74,9 +74,14 @@ pub fn all(node: &Node) -> Vec<Sourced> {
     let is_void = !files.config.requirepass.is_empty()
         && (files.users.get(DEFAULT_USER))
             .is_some_and(|it| !has_password(it, &files.config.requirepass));
-    let settings = Config::names().filter(|it| *it != "user" && (*it != PASSWORD || is_void));
+    let settings =
+        Config::names().filter(|it| !["user", "role"].contains(it) && (*it != PASSWORD || is_void));
     let users = BTreeSet::from_iter(files.users.keys().chain(now.users.keys()));
     let users = users.into_iter().flat_map(|name| Item::of_user(name));
+    // A role has nothing but permissions.
+    let users = users.filter(|item| {
+        !matches!(item, Item::User(key, Part::State | Part::Passwords) if Principal::of_key(key).is_role())
+    });
     let describe = |item: Item| {
         let source = match &item {
             _ if item.text(&now) == item.text(&files) => source_in_files(&item, &files).as_str(),
@@ -149,6 +154,8 @@ fn source_in_files(item: &Item, files: &Configured) -> Source {
         config.source(PASSWORD)
     } else if config.aclfile.is_some() {
         Source::File
+    } else if Principal::of_key(name).is_role() {
+        config.source("role")
     } else if lines.any(|it| it.as_bytes() == name) {
         config.source("user")
     } else {

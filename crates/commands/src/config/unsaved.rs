@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use coterie_cluster::topology::Topic;
 use coterie_config::Config;
-use coterie_config::acl::User;
 use coterie_config::acl::file::Users;
+use coterie_config::acl::{Principal, User};
 use coterie_executor::metadata::configured::Configured;
 use coterie_executor::node::Node;
 use coterie_lua::digest_of;
@@ -22,7 +22,7 @@ use super::item::{Part, merged};
 pub struct Unsaved {
     /// Names, with values as `CONFIG GET` shows them.
     settings: Vec<(String, String)>,
-    /// Names, with the rules unless the user was deleted.
+    /// Keys of users and roles, with the rules unless it was deleted.
     users: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Sources, and whether they came by `SCRIPT LOAD`.
     scripts: Vec<(Vec<u8>, bool)>,
@@ -88,8 +88,7 @@ impl Unsaved {
                 .iter()
                 .any(|it| changed.contains(it))
             {
-                self.overridden
-                    .push(format!("user '{}'", name.escape_ascii()));
+                self.overridden.push(Principal::of_key(name).to_string());
             }
             if rules(kept.as_ref()) != rules(in_file) {
                 self.users.push((name.clone(), rules(kept.as_ref())));
@@ -116,14 +115,14 @@ impl Unsaved {
         let known = node.acl.known();
         for (name, rules) in &self.users {
             let Some(rules) = rules else {
-                node.acl.remove(name);
+                node.acl.set(name, None);
                 continue;
             };
             let user = User::of_rules(known, rules).unwrap_or_else(|| {
                 tracing::error!(user = %name.escape_ascii(), "this version can't read a user's ACL rules, so the user is disabled");
                 User::new(known, false)
             });
-            node.acl.set(name, user);
+            node.acl.set(name, Some(user));
         }
         for (text, is_loaded) in &self.scripts {
             node.scripts.add(digest_of(text), text, *is_loaded);
@@ -135,7 +134,7 @@ impl Unsaved {
         let users = self
             .users
             .iter()
-            .map(|(name, _)| format!("user '{}'", name.escape_ascii()));
+            .map(|(name, _)| Principal::of_key(name).to_string());
         let names = Vec::from_iter(settings.chain(users)).join(", ");
         if !names.is_empty() {
             tracing::warn!(

@@ -1,5 +1,6 @@
 //! `COTERIE.CONFIG`: the sources of settings and users.
 
+use coterie_config::acl::Principal;
 use coterie_executor::admission::permissions;
 use coterie_executor::{CommandError, CommandResult, Control, Deferred};
 use coterie_protocol::OwnedRequest;
@@ -7,10 +8,11 @@ use coterie_protocol::OwnedRequest;
 use crate::config::{reset, sources};
 
 const HELP: &[&str] = &[
-    "RESET (SETTING | USER) <name>",
-    "    Give a setting or a user the value of this node's files, flags and environment, as it has",
-    "    last read them. A user that they lack is deleted. This also needs the permission for",
-    "    CONFIG SET, or for ACL SETUSER and ACL DELUSER.",
+    "RESET (SETTING | USER | ROLE) <name>",
+    "    Give a setting, a user or a role the value of this node's files, flags and environment, as",
+    "    it has last read them. A user or role that they lack is deleted. This also needs the",
+    "    permission for CONFIG SET, for ACL SETUSER and ACL DELUSER, or for ACL SETROLE and ACL",
+    "    DELROLE.",
     "    Reply: OK.",
     "SOURCES",
     "    Return this node's settings and users with their sources. This also needs the permissions",
@@ -43,7 +45,12 @@ pub fn reset(call: &mut Control<'_, '_>) -> Result<Option<Deferred>, CommandErro
         b"user" => {
             admit_as(call, &["ACL", "SETUSER", "name"])?;
             admit_as(call, &["ACL", "DELUSER", "name"])?;
-            reset::user(call, request.arg(3))
+            reset::rules(call, Principal::User(request.arg(3)))
+        }
+        b"role" => {
+            admit_as(call, &["ACL", "SETROLE", "name"])?;
+            admit_as(call, &["ACL", "DELROLE", "name"])?;
+            reset::rules(call, Principal::Role(request.arg(3)))
         }
         _ => Err(CommandError::Syntax),
     }

@@ -248,11 +248,18 @@ const CONFIG: &[CommandSpec] = &[
         .flags(&[Flags::ANYTIME]),
     command("coterie.config|reset", 4, CHANGES)
         .handler(Handler::Agreed(super::config::reset))
-        .summary("Hands a setting or a user back to the files.")
+        .summary("Hands a setting, a user or a role back to the files.")
         .flags(&[Flags::NO_MULTI])
         .audited(Audit::Settings)
         .arguments(&[
-            one_of("kind", &[word("setting", "SETTING"), word("user", "USER")]),
+            one_of(
+                "kind",
+                &[
+                    word("setting", "SETTING"),
+                    word("user", "USER"),
+                    word("role", "ROLE"),
+                ],
+            ),
             string("name"),
         ]),
     command("coterie.config|sources", 2, CHANGES)

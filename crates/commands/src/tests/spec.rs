@@ -152,7 +152,7 @@ fn only_the_steps_of_distributed_transactions_are_staging() {
 #[test]
 fn each_dangerous_command_is_audited_or_known_to_change_nothing_of_the_kind() {
     /// Whole families, and single commands, that only read, or concern only connections, statistics, files or single keys.
-    const NOT_AUDITED: &str = "acl|dryrun acl|getuser acl|list acl|log acl|users bgrewriteaof bgsave client commandlog \
+    const NOT_AUDITED: &str = "acl|dryrun acl|getrole acl|getuser acl|list acl|log acl|roles acl|users bgrewriteaof bgsave client commandlog \
         config|get config|resetstat coterie.backup coterie.config|sources coterie.feed coterie.regionlink \
         coterie.region|peer coterie.regionmetadata coterie.upgrade|status coterie.waitreplicas debug ft._list ft.config|get hotkeys info keys lastsave \
         latency migrate monitor pfdebug pfselftest psync replconf restore role save slowlog sort sort_ro sync";

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwap;
 
 use super::command_set::CommandSet;
+use super::permissions::Permissions;
 use super::request::AccessRequest;
 use super::selector::Denied;
 use super::user::User;
@@ -16,7 +17,7 @@ pub struct Account {
     name: Box<[u8]>,
     /// Commands that are disabled for everyone.
     withheld: Arc<CommandSet>,
-    user: ArcSwap<User>,
+    permissions: ArcSwap<Permissions>,
     /// Whether every command is allowed, so that no further checks are necessary.
     is_unrestricted: AtomicBool,
     /// Whether the user can log in without a password.
@@ -25,15 +26,19 @@ pub struct Account {
 
 impl Account {
     /// Creates an account for a user, with some commands disabled.
-    pub(super) fn without(withheld: Arc<CommandSet>, name: &[u8], user: User) -> Self {
+    pub(super) fn without(
+        withheld: Arc<CommandSet>,
+        name: &[u8],
+        permissions: Permissions,
+    ) -> Self {
         let account = Account {
             name: name.into(),
+            permissions: ArcSwap::from_pointee(User::new(withheld.known, false).into()),
             withheld,
-            user: ArcSwap::from_pointee(User::new(user.known(), false)),
             is_unrestricted: AtomicBool::new(false),
             is_open: AtomicBool::new(false),
         };
-        account.set(user);
+        account.set(permissions);
         account
     }
 
@@ -44,19 +49,24 @@ impl Account {
 
     /// The present rules of the user.
     pub fn user(&self) -> Arc<User> {
-        self.user.load_full()
+        self.permissions.load().user.clone()
+    }
+
+    /// What the user may do now, also by its roles.
+    pub fn permissions(&self) -> Arc<Permissions> {
+        self.permissions.load_full()
     }
 
     /// Replaces the rules of the user. They apply to the next command of each connection that is logged in.
-    pub fn set(&self, user: User) {
-        let is_unrestricted = user.is_unrestricted() && self.withheld.is_nothing();
-        let is_open = user.is_on && user.no_password;
+    pub(super) fn set(&self, permissions: Permissions) {
+        let is_unrestricted = permissions.is_unrestricted() && self.withheld.is_nothing();
+        let is_open = permissions.user.is_on && permissions.user.no_password;
         // Restrictions are announced before the new rules are stored, so that no command skips the check
         // meanwhile.
         if !is_unrestricted {
             self.is_unrestricted.store(false, Ordering::Release);
         }
-        self.user.store(Arc::new(user));
+        self.permissions.store(Arc::new(permissions));
         self.is_unrestricted
             .store(is_unrestricted, Ordering::Release);
         self.is_open.store(is_open, Ordering::Release);
@@ -76,12 +86,12 @@ impl Account {
     /// Whether a request is allowed.
     ///
     /// # Errors
-    /// The request is denied: see [`User::check`].
+    /// The request is denied: see [`Permissions::check`].
     pub fn check(&self, request: &impl AccessRequest) -> Result<(), Denied> {
         if self.withholds(request.command()) {
             return Err(Denied::Command);
         }
-        self.user().check(request)
+        self.permissions.load().check(request)
     }
 
     /// Whether the user can log in without a password.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Dialect;
-use super::known::KnownCommands;
+use super::known::{Age, KnownCommands};
 
 /// A set of commands: a bit for each known command, and the first arguments with which others are allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -114,7 +114,7 @@ impl CommandSet {
     fn count(&self, category: u32) -> (usize, usize) {
         let all = self.known.all().iter().enumerate();
         let of_category =
-            all.filter(|(_, known)| known.is_redis && known.categories & category != 0);
+            all.filter(|(_, known)| known.age == Age::Redis7 && known.categories & category != 0);
         let (on, off): (Vec<_>, Vec<_>) = of_category.partition(|(index, _)| self.contains(*index));
         (on.len(), off.len())
     }
@@ -128,6 +128,11 @@ impl CommandSet {
         };
         self.rules.retain(|old| !is_replaced(old));
         self.rules.push(rule.to_vec());
+    }
+
+    /// Whether a rule names a command or category that the last release does not know.
+    pub(super) fn names_new_command(&self) -> bool {
+        self.rules.iter().any(|rule| self.known.is_new(&rule[1..]))
     }
 
     /// Returns rules that result in this set.
@@ -199,7 +204,7 @@ impl CommandSet {
     fn add_single(&self, index: usize, reached: &mut CommandSet, rules: &mut Vec<Vec<u8>>) {
         let known = &self.known.all()[index];
         // Neither this server nor Redis 7.0 has the command.
-        if index >= self.known.own_count() && !known.is_redis {
+        if index >= self.known.own_count() && known.age != Age::Redis7 {
             return;
         }
         let is_allowed = self.contains(index);

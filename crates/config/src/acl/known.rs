@@ -6,7 +6,18 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use super::foreign::{FOREIGN, NEWER};
+use super::foreign::{CATEGORIES, FOREIGN, NEWER, NEWEST};
+
+/// Who knows the name of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Age {
+    /// Redis 7.0 has the command.
+    Redis7,
+    /// Redis 7.0 lacks it, but the last release of this server takes it in rules.
+    Released,
+    /// The last release would disable a user whose rules name it.
+    New,
+}
 
 /// A command that a rule can name.
 pub struct Known {
@@ -18,8 +29,7 @@ pub struct Known {
     pub subcommands: Vec<usize>,
     /// Whether it is a subcommand.
     pub is_subcommand: bool,
-    /// Whether Redis 7.0 has it.
-    pub is_redis: bool,
+    pub age: Age,
 }
 
 /// Table of all commands that rules can name. Commands are identified by number: the server's own come first,
@@ -47,11 +57,11 @@ impl fmt::Debug for KnownCommands {
 }
 
 impl KnownCommands {
-    /// Builds the table from the server's own commands: the name of each, its categories, and whether Redis 7.0
-    /// has it. `categories` are the names of all categories in the order of Redis.
+    /// Builds the table from the server's own commands: the name of each, its categories, and its age.
+    /// `categories` are the names of all categories in the order of Redis.
     pub fn new<C>(
         categories: Vec<&'static str>,
-        own: impl Iterator<Item = (&'static str, C, bool)>,
+        own: impl Iterator<Item = (&'static str, C, Age)>,
     ) -> Self
     where
         C: Iterator<Item = &'static str>,
@@ -62,18 +72,20 @@ impl KnownCommands {
             by_name: HashMap::new(),
             own: 0,
         };
-        for (name, categories, is_redis) in own {
-            known.add(name, categories, is_redis);
+        for (name, categories, age) in own {
+            known.add(name, categories, age);
         }
         known.own = known.commands.len();
         for (name, categories) in FOREIGN {
             if !known.by_name.contains_key(name) {
-                known.add(name, categories.split(' '), true);
+                known.add(name, categories.split(' '), Age::Redis7);
             }
         }
-        for name in NEWER.split(' ') {
-            if !known.by_name.contains_key(name) {
-                known.add(name, std::iter::empty(), false);
+        for (names, age) in [(NEWER, Age::Released), (NEWEST, Age::New)] {
+            for name in names.split(' ') {
+                if !known.by_name.contains_key(name) {
+                    known.add(name, std::iter::empty(), age);
+                }
             }
         }
         for index in 0..known.commands.len() {
@@ -85,12 +97,7 @@ impl KnownCommands {
         known
     }
 
-    fn add<'n>(
-        &mut self,
-        name: &'static str,
-        categories: impl Iterator<Item = &'n str>,
-        is_redis: bool,
-    ) {
+    fn add<'n>(&mut self, name: &'static str, categories: impl Iterator<Item = &'n str>, age: Age) {
         self.by_name.insert(name, self.commands.len());
         self.commands.push(Known {
             name,
@@ -99,7 +106,7 @@ impl KnownCommands {
                 .sum(),
             subcommands: Vec::new(),
             is_subcommand: name.contains('|'),
-            is_redis,
+            age,
         });
     }
 
@@ -129,12 +136,21 @@ impl KnownCommands {
         &self.categories
     }
 
-    /// Finds the bit of a category by its name, ignoring case.
+    /// Finds the bit of a category by its name, ignoring case. One without commands of this server is the empty set of bits.
     pub fn category(&self, name: &[u8]) -> Option<u32> {
         let is_it = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
-        self.categories
-            .iter()
-            .position(is_it)
-            .map(|index| 1 << index)
+        let index = self.categories.iter().position(is_it);
+        (index.map(|index| 1 << index)).or_else(|| CATEGORIES.iter().any(is_it).then_some(0))
+    }
+
+    /// Whether the last release does not know what a valid rule names after its sign: `@category`, `command` or `command|word`.
+    pub(super) fn is_new(&self, name: &[u8]) -> bool {
+        if let [b'@', category @ ..] = name {
+            let is_it = |other: &&str| category.eq_ignore_ascii_case(other.as_bytes());
+            return CATEGORIES.iter().any(is_it);
+        }
+        let without_word = || self.find(name.split(|&byte| byte == b'|').next()?);
+        let command = self.find(name).or_else(without_word);
+        command.is_some_and(|it| self.commands[it].age == Age::New)
     }
 }

@@ -1,18 +1,21 @@
-//! Access control lists: users, their rules, and the check of a command against them
+//! Access control lists: users, their rules and roles, and the check of a command against them
 //! (<https://redis.io/docs/latest/operate/oss_and_stack/management/security/acl/>).
 //!
 //! A connection holds the *account* that it is logged in as. For a user without restrictions, the check costs
-//! one atomic load per command. The permissions of other users are in an immutable [`User`], which is replaced
-//! as a whole when its rules change.
+//! one atomic load per command. The permissions of other users are in immutable [`Permissions`], which are replaced
+//! as a whole when the rules of the user or of its roles change.
 
 mod account;
 mod command_set;
 mod databases;
+mod directory;
 pub mod file;
 mod foreign;
 mod known;
 pub mod log;
 mod password;
+mod permissions;
+mod principal;
 mod request;
 mod rule_error;
 mod selector;
@@ -25,12 +28,15 @@ use std::sync::Arc;
 use coterie_base::lock::{Mutex, MutexGuard};
 
 pub use account::Account;
-pub use known::KnownCommands;
+pub use directory::{Affected, Changes, Directory};
+pub use known::{Age, KnownCommands};
 pub use password::PasswordHash;
+pub use permissions::Permissions;
+pub use principal::Principal;
 pub use request::{Access, AccessRequest};
 pub use rule_error::RuleError;
 pub use selector::{Denied, Selector};
-pub use split::{has_spaces, merge_selectors};
+pub use split::merge_selectors;
 pub use user::User;
 
 use command_set::CommandSet;
@@ -48,16 +54,13 @@ pub enum Dialect {
     Redis8,
 }
 
-/// Accounts in order of their names.
-pub type Accounts = BTreeMap<Vec<u8>, Arc<Account>>;
-
-/// All accounts of a server, and the log of denied requests.
+/// All accounts and roles of a server, and the log of denied requests.
 pub struct Acl {
     /// Commands that are disabled for everyone.
     withheld: Arc<CommandSet>,
     default: Arc<Account>,
     /// Locked while users are changed or looked up by name.
-    accounts: Mutex<Accounts>,
+    directory: Mutex<Directory>,
     /// Recently denied requests (`ACL LOG`).
     pub log: Mutex<Log>,
 }
@@ -69,10 +72,14 @@ impl Acl {
         let withheld = Arc::new(CommandSet::of(known, commands));
         let mut user = User::everyone(known);
         user.set_password(password);
-        let default = Arc::new(Account::without(withheld.clone(), DEFAULT_USER, user));
+        let default = Arc::new(Account::without(
+            withheld.clone(),
+            DEFAULT_USER,
+            user.into(),
+        ));
         Acl {
+            directory: Mutex::new(Directory::new(withheld.clone(), default.clone())),
             withheld,
-            accounts: Mutex::new(Accounts::from([(DEFAULT_USER.to_vec(), default.clone())])),
             default,
             log: Mutex::default(),
         }
@@ -83,9 +90,9 @@ impl Acl {
         self.withheld.known
     }
 
-    /// Creates an account for a user without adding it to the list.
+    /// Creates an account for a user without roles, and does not add it to the list.
     pub fn account(&self, name: &[u8], user: User) -> Account {
-        Account::without(self.withheld.clone(), name, user)
+        Account::without(self.withheld.clone(), name, user.into())
     }
 
     /// The default user's account, which new connections are logged in as.
@@ -95,31 +102,30 @@ impl Acl {
 
     /// The account with a name.
     pub fn get(&self, name: &[u8]) -> Option<Arc<Account>> {
-        self.accounts.lock().get(name).cloned()
+        self.directory.lock().accounts.get(name).cloned()
     }
 
-    /// Locks the accounts, to read or change them.
-    pub fn accounts(&self) -> MutexGuard<'_, Accounts> {
-        self.accounts.lock()
+    /// Locks the users and roles, to read or change them.
+    pub fn directory(&self) -> MutexGuard<'_, Directory> {
+        self.directory.lock()
     }
 
-    /// The present rules of all users, by name.
+    /// The present rules of the user or role with a [key](Principal::key).
+    pub fn rules_of(&self, key: &[u8]) -> Option<Arc<User>> {
+        self.directory.lock().get(Principal::of_key(key))
+    }
+
+    /// The present rules of all users and roles, by their keys.
     pub fn users(&self) -> BTreeMap<Vec<u8>, Arc<User>> {
-        let accounts = self.accounts.lock();
-        let all = accounts.iter();
-        all.map(|(name, it)| (name.clone(), it.user())).collect()
+        let directory = self.directory.lock();
+        let all = directory.all();
+        all.map(|(principal, it)| (principal.key(), it)).collect()
     }
 
-    /// Adds a user, or replaces its rules. Returns its account.
-    pub fn set(&self, name: &[u8], user: User) -> Arc<Account> {
-        let mut accounts = self.accounts.lock();
-        if let Some(account) = accounts.get(name) {
-            account.set(user);
-            return account.clone();
-        }
-        let account = Arc::new(self.account(name, user));
-        accounts.insert(name.to_vec(), account.clone());
-        account
+    /// Adds, replaces or deletes the user or role with a key.
+    pub fn set(&self, key: &[u8], rules: Option<User>) {
+        let changes = Changes::from([(key.to_vec(), rules)]);
+        self.directory.lock().apply(changes);
     }
 
     /// Returns the account with a name if the user may log in with this password.
@@ -130,81 +136,59 @@ impl Acl {
 
     /// Replaces the default user's password; an empty one allows everyone in (`requirepass`).
     pub fn set_default_password(&self, password: &[u8]) {
-        let _changing = self.accounts.lock();
+        let mut directory = self.directory.lock();
         let mut user = User::clone(&self.default.user());
         user.set_password(password);
-        self.default.set(user);
+        directory.apply(Changes::from([(DEFAULT_USER.to_vec(), Some(user))]));
     }
 
-    /// Replaces all users. The default user is reset if it is not among the new ones. Returns all former
-    /// accounts but the default user's, even those whose names exist again, so that the caller can disconnect
-    /// their clients.
-    pub fn replace(&self, users: file::Users) -> Vec<Arc<Account>> {
-        self.load(users, Dialect::Redis7)
+    /// Replaces all users and roles. The default user is reset if it is not among the new ones. All other accounts are
+    /// removed, even those whose names exist again.
+    pub fn replace(&self, users: file::Users) {
+        self.load(users, Dialect::Redis7);
     }
 
     /// As [`replace`](Self::replace), but in the dialect of Redis 8, users that exist again keep their accounts.
-    pub fn load(&self, mut users: file::Users, dialect: Dialect) -> Vec<Arc<Account>> {
+    pub fn load(&self, mut users: file::Users, dialect: Dialect) -> Affected {
         let default = users.entry(DEFAULT_USER.to_vec());
         default.or_insert_with(|| User::everyone(self.known()));
-        let mut accounts = self.accounts.lock();
-        let mut old = std::mem::take(&mut *accounts);
-        for (name, user) in users {
-            let stays = name == DEFAULT_USER || dialect == Dialect::Redis8;
-            let account = if stays && let Some(account) = old.remove(&name) {
-                account.set(user);
-                account
-            } else {
-                Arc::new(self.account(&name, user))
-            };
-            accounts.insert(name, account);
+        let mut directory = self.directory.lock();
+        let mut removed = Vec::new();
+        if dialect == Dialect::Redis7 {
+            let all = Changes::from_iter(directory.accounts.keys().map(|it| (it.clone(), None)));
+            removed = directory.apply(all).removed;
         }
-        old.into_values()
-            .inspect(|account| close(account))
-            .collect()
+        let mut changes = Changes::from_iter(directory.all().map(|(it, _)| (it.key(), None)));
+        changes.extend(users.into_iter().map(|(key, user)| (key, Some(user))));
+        let mut affected = directory.apply(changes);
+        affected.removed.extend(removed);
+        affected
     }
 
-    /// Removes a user. Returns its account if it existed.
-    pub fn remove(&self, name: &[u8]) -> Option<Arc<Account>> {
-        let account = self.accounts.lock().remove(name)?;
-        close(&account);
-        Some(account)
-    }
-
-    /// Describes all users in the format of a file of users.
+    /// Describes all roles and users in the format of a file of users.
     pub fn text(&self) -> Vec<u8> {
-        let users: Vec<_> = {
-            let accounts = self.accounts.lock();
-            accounts
-                .values()
-                .map(|it| (it.clone(), it.user()))
-                .collect()
-        };
-        file::text(
-            users
-                .iter()
-                .map(|(account, user)| (account.name(), &**user)),
-        )
+        let all = self.directory.lock().listed();
+        file::text(all.iter().map(|(key, user)| (&key[..], &**user)))
     }
 
-    /// Describes all users for a configuration file: a line for each, without the word `user`. Returns no lines
+    /// Describes all users and all roles for a configuration file: a line for each, without its first word. Returns no lines
     /// if there is only the default user with this password and no other change.
     ///
     /// # Errors
     /// A name or rule is not UTF-8.
-    pub fn lines_beside(&self, password: &[u8]) -> Result<Vec<String>, std::string::FromUtf8Error> {
+    pub fn lines_beside(
+        &self,
+        password: &[u8],
+    ) -> Result<[Vec<String>; 2], std::string::FromUtf8Error> {
         let mut expected = User::everyone(self.known());
         expected.set_password(password);
-        if self.accounts.lock().len() == 1 && *self.default.user() == expected {
-            return Ok(Vec::new());
+        if self.directory.lock().all().count() == 1 && *self.default.user() == expected {
+            return Ok(Default::default());
         }
         let text = String::from_utf8(self.text())?;
-        let lines = text.lines().filter_map(|line| line.strip_prefix("user "));
-        Ok(lines.map(str::to_owned).collect())
+        Ok(["user ", "role "].map(|word| {
+            let lines = text.lines().filter_map(|line| line.strip_prefix(word));
+            lines.map(str::to_owned).collect()
+        }))
     }
-}
-
-/// Revokes all permissions of a removed account, for connections that are just logging in as that user.
-fn close(account: &Account) {
-    account.set(User::new(account.user().known(), false));
 }

@@ -34,6 +34,9 @@ pub enum RuleError {
     /// `+container|subcommand|argument` is not supported.
     #[error("Allowing first-arg of a subcommand is not supported")]
     FirstArgument,
+    /// `role=` names a role that does not exist.
+    #[error("The specified ACL role does not exist")]
+    NoSuchRole,
 }
 
 impl RuleError {

@@ -129,6 +129,10 @@ impl Selector {
         self.databases != Databases::All
     }
 
+    pub(super) fn names_new_command(&self) -> bool {
+        self.commands.names_new_command()
+    }
+
     /// Parses a rule in parentheses, which are not part of `rules`.
     pub fn parse(
         known: &'static KnownCommands,

@@ -1,11 +1,13 @@
 //! Users: how they log in, and what they may do.
 
+use std::collections::BTreeSet;
+
 use super::Dialect;
 use super::known::KnownCommands;
 use super::password::PasswordHash;
-use super::request::AccessRequest;
+use super::principal::Principal;
 use super::rule_error::RuleError;
-use super::selector::{Denied, Selector};
+use super::selector::Selector;
 use super::split::{merge_selectors, parenthesized};
 
 /// A user's login data and permissions.
@@ -21,6 +23,8 @@ pub struct User {
     passwords: Vec<PasswordHash>,
     root: Selector,
     selectors: Vec<Selector>,
+    /// Names of its roles, in the order in which they were given.
+    pub(super) roles: Vec<Vec<u8>>,
 }
 
 impl User {
@@ -34,6 +38,7 @@ impl User {
             passwords: Vec::new(),
             root: Selector::new(known, all_channels),
             selectors: Vec::new(),
+            roles: Vec::new(),
         }
     }
 
@@ -81,7 +86,6 @@ impl User {
     /// allow every channel.
     pub fn apply(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
-            b"" => {}
             b"on" => self.is_on = true,
             b"off" => self.is_on = false,
             b"nopass" => {
@@ -94,7 +98,7 @@ impl User {
             }
             b"sanitize-payload" => self.sanitizes = Some(true),
             b"skip-sanitize-payload" => self.sanitizes = Some(false),
-            b"clearselectors" => self.selectors.clear(),
+            b"resetroles" => self.roles.clear(),
             b"reset" => {
                 *self = User::new(self.known(), all_channels);
                 self.sanitizes = Some(true);
@@ -103,8 +107,36 @@ impl User {
             [b'#', ..] => self.add_password(hash(&rule[1..])?),
             [b'<', ..] => self.remove_password(PasswordHash::of(&rule[1..]))?,
             [b'!', ..] => self.remove_password(hash(&rule[1..])?)?,
-            [b'(', .., b')'] => {
-                let rules = &rule[1..rule.len() - 1];
+            _ if let Some(list) = role_list(rule) => self.roles = role_names(list)?,
+            _ => self.apply_permission(rule, all_channels)?,
+        }
+        Ok(())
+    }
+
+    /// Applies a rule that a command or a file gives a user or role. A role takes only permissions, and a user only roles that exist.
+    pub fn apply_for(
+        &mut self,
+        principal: Principal<'_>,
+        rule: &[u8],
+        all_channels: bool,
+        has_role: impl Fn(&[u8]) -> bool,
+    ) -> Result<(), RuleError> {
+        if principal.is_role() {
+            return self.apply_permission(rule, all_channels);
+        }
+        if let Some(list) = role_list(rule)
+            && !role_names(list)?.iter().all(|name| has_role(name))
+        {
+            return Err(RuleError::NoSuchRole);
+        }
+        self.apply(rule, all_channels)
+    }
+
+    fn apply_permission(&mut self, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
+        match rule {
+            [] => {}
+            _ if rule.eq_ignore_ascii_case(b"clearselectors") => self.selectors.clear(),
+            [b'(', rules @ .., b')'] => {
                 self.selectors
                     .push(Selector::parse(self.known(), rules, all_channels)?);
             }
@@ -136,36 +168,19 @@ impl User {
         self.is_on && (self.no_password || is_right)
     }
 
-    /// Whether every command is allowed.
-    pub fn is_unrestricted(&self) -> bool {
-        self.all_selectors().any(Selector::is_unrestricted)
-    }
-
     /// Whether some selector is limited to databases.
     pub fn limits_databases(&self) -> bool {
         self.all_selectors().any(Selector::limits_databases)
     }
 
-    /// Whether a request is allowed.
-    ///
-    /// # Errors
-    /// The request is denied. If some selector allows the command itself, the error names the missing
-    /// permission; of several selectors, it is a channel rather than a key, and the last one of the request.
-    pub fn check(&self, request: &impl AccessRequest) -> Result<(), Denied> {
-        let mut relevant = Denied::Database(0);
-        for selector in self.all_selectors() {
-            match selector.check(request) {
-                Ok(()) => return Ok(()),
-                Err(denied) => relevant = relevant.max(denied),
-            }
-        }
-        Err(relevant)
+    /// Whether the last release could not read its rules.
+    pub fn has_new_rules(&self) -> bool {
+        !self.roles.is_empty() || self.all_selectors().any(Selector::names_new_command)
     }
 
-    /// Whether a channel may be used, by any selector.
-    pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
-        let mut selectors = self.all_selectors();
-        selectors.any(|selector| selector.allows_channel(name, is_pattern))
+    /// Names of its roles.
+    pub fn roles(&self) -> &[Vec<u8>] {
+        &self.roles
     }
 
     /// The permissions that are not in parentheses.
@@ -178,7 +193,7 @@ impl User {
         &self.selectors
     }
 
-    fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
+    pub(super) fn all_selectors(&self) -> impl Iterator<Item = &Selector> + Clone {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
@@ -210,13 +225,14 @@ impl User {
         self.passwords.iter()
     }
 
-    /// Rules for the permissions, without flags and passwords.
+    /// Rules for the permissions and roles, without flags and passwords.
     pub fn permissions(&self) -> Vec<u8> {
-        let selectors = self.selectors.iter().map(Selector::rules);
-        let selectors = selectors.map(|rules| parenthesized(&rules));
-        let root = std::iter::once(self.root.rules());
-        let parts: Vec<Vec<u8>> = root.chain(selectors).collect();
-        parts.join(&b' ')
+        let mut rules = rules_of(self.all_selectors());
+        if !self.roles.is_empty() {
+            rules.extend(b" role=");
+            rules.extend(self.roles.join(&b','));
+        }
+        rules
     }
 
     /// Rules that give a new user the same state.
@@ -228,10 +244,38 @@ impl User {
         parts.join(&b' ')
     }
 
-    /// Describes the user in the format of a file of users.
-    pub fn line(&self, name: &[u8]) -> Vec<u8> {
-        [b"user ", name, b" ", self.rules().as_slice()].concat()
+    /// Describes the user or role with this [key](Principal::key) in the format of a file of users.
+    pub fn line(&self, key: &[u8]) -> Vec<u8> {
+        let principal = Principal::of_key(key);
+        let rules = match principal {
+            Principal::User(_) => self.rules(),
+            Principal::Role(_) => self.permissions(),
+        };
+        [principal.kind().as_bytes(), principal.name(), &rules[..]].join(&b' ')
     }
+}
+
+/// Writes the rules of selectors, all but the first in parentheses.
+pub(super) fn rules_of<'s>(selectors: impl Iterator<Item = &'s Selector>) -> Vec<u8> {
+    let mut rules = selectors.map(Selector::rules);
+    let root = rules.next();
+    let others = rules.map(|it| parenthesized(&it));
+    Vec::from_iter(root.into_iter().chain(others)).join(&b' ')
+}
+
+/// Returns what follows `role=`, if this is such a rule.
+fn role_list(rule: &[u8]) -> Option<&[u8]> {
+    let (word, list) = rule.split_at_checked("role=".len())?;
+    word.eq_ignore_ascii_case(b"role=").then_some(list)
+}
+
+/// Returns the names in a list of roles, each once.
+fn role_names(list: &[u8]) -> Result<Vec<Vec<u8>>, RuleError> {
+    let (names, mut seen) = (list.split(|&byte| byte == b','), BTreeSet::new());
+    if names.clone().any(<[u8]>::is_empty) {
+        return Err(RuleError::Syntax);
+    }
+    Ok(names.filter(|it| seen.insert(*it)).map(Vec::from).collect())
 }
 
 fn hash(text: &[u8]) -> Result<PasswordHash, RuleError> {

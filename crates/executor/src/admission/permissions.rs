@@ -153,7 +153,7 @@ pub(crate) fn rights_of_script(session: &Session, request: Request<'_>) -> Vec<u
             if !account.is_unrestricted() && table::lookup(request).is_ok_and(is_script) =>
         {
             // The name is for error messages. It has the form of a password, which every version accepts and none uses.
-            [b">", account.name(), b" ", &account.user().permissions()].concat()
+            [b">", account.name(), b" ", &account.permissions().rules()].concat()
         }
         _ => Vec::new(),
     }

@@ -49,7 +49,7 @@ impl Node {
         if config.aclfile.is_none() {
             let password = config.requirepass.expose().as_bytes();
             let lines = self.acl.lines_beside(password);
-            config.user = lines.map_err(|_| RewriteError::Structure("user"))?;
+            [config.user, config.role] = lines.map_err(|_| RewriteError::Structure("user"))?;
             let mut plain = User::everyone(self.acl.known());
             plain.set_password(password);
             let is_configured = (self.configured.lock().as_ref())

@@ -107,7 +107,7 @@
 {{- $reserved := concat (keys $flags) (list "port" "tls-port" "tls-http" "tls-optional" "api-port" "requirepass" "aclfile" "cluster-secret"
     "cluster-size" "cluster-announce-ip" "cluster-announce-hostname") -}}
 {{- if or .Values.serviceMonitor.enabled .Values.auth.users -}}
-{{- $reserved = append $reserved "user" -}}
+{{- $reserved = concat $reserved (list "user" "role") -}}
 {{- end -}}
 {{- range $name, $value := .Values.config -}}
 {{- if has $name $reserved -}}
@@ -128,7 +128,7 @@
 
 {{- range $name, $value := $flags }}
 {{- /* These take one flag for each element, as they take one line in redis.conf. */ -}}
-{{- $isRepeated := and (kindIs "slice" $value) (has $name (list "user" "rename-command")) -}}
+{{- $isRepeated := and (kindIs "slice" $value) (has $name (list "user" "role" "rename-command")) -}}
 {{- range ternary $value (list $value) $isRepeated }}
 - {{ printf "--%s=%s" $name (include "coterie.settingText" .) | include "coterie.argument" }}
 {{- end -}}

@@ -1,9 +1,9 @@
-//! Backs up users in the format of an `aclfile`, and restores them without locking anyone out or opening the target.
+//! Backs up users and roles in the format of an `aclfile`, and restores them without locking anyone out or opening the target.
 
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
-use coterie_config::acl::DEFAULT_USER;
+use coterie_config::acl::{DEFAULT_USER, Principal};
 use coterie_protocol::Frame;
 
 use super::destination::Destination;
@@ -14,12 +14,11 @@ use crate::client::{Client, ClientError};
 use crate::cluster::topology::list;
 use crate::output::escaped;
 
-const KIND: &str = "user";
-/// Rules that take everything from a user. `reset` would also add a flag that the saved user may lack.
+/// Rules that take all permissions from a user or role. `reset` would also add a flag that the saved user may lack.
 const CLEAR: [&[u8]; 5] = [
-    b"resetpass",
     b"resetkeys",
     b"resetchannels",
+    b"alldbs",
     b"clearselectors",
     b"-@all",
 ];
@@ -35,10 +34,10 @@ pub enum Selection {
     None,
 }
 
-/// Rules by name.
-type Users<'a> = BTreeMap<&'a [u8], Vec<&'a [u8]>>;
+/// The rules of roles, and then of users.
+type Users<'a> = BTreeMap<Principal<'a>, Vec<&'a [u8]>>;
 
-/// Returns a line for each user, with the hashes of its passwords.
+/// Returns a line for each role and user, with the hashes of its passwords.
 pub fn ask(client: &mut Client) -> Result<Vec<u8>, ClientError> {
     let answer = client.call(&["ACL", "LIST"])?;
     let mut file = Vec::new();
@@ -55,7 +54,11 @@ pub fn ask(client: &mut Client) -> Result<Vec<u8>, ClientError> {
 fn parse(file: &[u8]) -> Users<'_> {
     let users = file.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut words = line.split(|byte| *byte == b' ');
-        Some((words.nth(1)?, words.collect()))
+        let principal = match (words.next()?, words.next()?) {
+            (b"role", name) => Principal::Role(name),
+            (_, name) => Principal::User(name),
+        };
+        Some((principal, words.collect()))
     });
     users.collect()
 }
@@ -71,10 +74,29 @@ fn gives_way(own: &[&[u8]], saved: &[&[u8]]) -> bool {
     is_open(own) && (allows_all || !is_open(saved))
 }
 
-/// Returns why a user is restored only on request.
-fn objection(name: &[u8], rules: &[&[u8]], present: &Users<'_>) -> Option<&'static str> {
-    match present.get(name) {
-        Some(own) if name == DEFAULT_USER && gives_way(own, rules) => None,
+/// Returns the roles that the rules of a user name.
+fn roles<'a>(rules: &[&'a [u8]]) -> impl Iterator<Item = Principal<'a>> {
+    let lists = rules.iter().filter_map(|&it| it.strip_prefix(b"role="));
+    let names = lists.flat_map(|it| it.split(|byte| *byte == b','));
+    names.map(Principal::Role)
+}
+
+/// Returns why a user or role is restored only on request.
+fn objection<'a>(
+    principal: Principal<'a>,
+    saved: &Users<'a>,
+    present: &Users<'a>,
+) -> Option<&'static str> {
+    let rules = &saved[&principal];
+    let differs = |role: Principal<'a>| {
+        present
+            .get(&role)
+            .is_some_and(|it| Some(it) != saved.get(&role))
+    };
+    match present.get(&principal) {
+        // It might get more than it had.
+        _ if roles(rules).any(differs) => Some("the target has other rules for one of its roles"),
+        Some(own) if principal == Principal::User(DEFAULT_USER) && gives_way(own, rules) => None,
         Some(own) if is_open(own) && !is_open(rules) => {
             Some("the target keeps its own, which needs NO PASSWORD, unlike the one in the backup")
         }
@@ -90,6 +112,10 @@ fn objection(name: &[u8], rules: &[&[u8]], present: &Users<'_>) -> Option<&'stat
 #[derive(Default)]
 pub struct Plan<'a> {
     users: Users<'a>,
+    /// The user that this program logs in as, and its roles. It may lose its password or permissions by them.
+    own: Users<'a>,
+    /// Whether users of the target may have roles. A server of the last release does not know the rule that removes them.
+    resets_roles: bool,
     outcome: Outcome,
 }
 
@@ -107,29 +133,33 @@ impl<'a> Plan<'a> {
         let listed = destination.attempt(ask)?;
         let present = listed.as_deref().map(parse);
         let saved = parse(saved);
-        let names = present.iter().flat_map(|it| it.keys());
-        for name in names.filter(|it| !saved.contains_key(**it)) {
+        plan.resets_roles =
+            (present.as_ref().ok()).is_none_or(|it| it.keys().any(|it| it.is_role()));
+        let all = present.iter().flat_map(|it| it.keys());
+        for extra in all.filter(|it| !saved.contains_key(*it)) {
+            let advice = format!("ACL DEL{} removes it", extra.kind().to_uppercase());
             plan.outcome
-                .keep_extra(KIND, escaped(name), "ACL DELUSER removes it");
+                .keep_extra(extra.kind(), escaped(extra.name()), &advice);
         }
-        for (name, rules) in saved {
+        for (&principal, rules) in &saved {
+            let (kind, name) = (principal.kind(), escaped(principal.name()));
             match (&present, selection) {
-                (Ok(present), _) if present.get(name) == Some(&rules) => {}
-                (_, Selection::All) => _ = plan.users.insert(name, rules),
-                (Ok(present), _) => match objection(name, &rules, present) {
-                    Some(reason) => plan.outcome.skip(KIND, escaped(name), reason),
-                    None => _ = plan.users.insert(name, rules),
+                (Ok(present), _) if present.get(&principal) == Some(rules) => {}
+                (_, Selection::All) => _ = plan.users.insert(principal, rules.clone()),
+                (Ok(present), _) => match objection(principal, &saved, present) {
+                    Some(reason) => plan.outcome.skip(kind, name, reason),
+                    None => _ = plan.users.insert(principal, rules.clone()),
                 },
-                (Err(_), _) if name == DEFAULT_USER => {
-                    plan.outcome
-                        .skip(KIND, escaped(name), "the target keeps its own");
+                (Err(_), _) if principal == Principal::User(DEFAULT_USER) => {
+                    plan.outcome.skip(kind, name, "the target keeps its own");
                 }
-                (Err(error), _) => {
-                    plan.outcome
-                        .note(KIND, escaped(name), Err(String::clone(error)))
-                }
+                (Err(error), _) => plan.outcome.note(kind, name, Err(String::clone(error))),
             }
         }
+        let login = Principal::User(destination.user().as_bytes());
+        let rules = present.as_ref().ok().and_then(|it| it.get(&login));
+        let own = Vec::from_iter(rules.into_iter().flat_map(|it| roles(it)).chain([login]));
+        (plan.own, plan.users) = plan.users.into_iter().partition(|(it, _)| own.contains(it));
         if !plan.outcome.skipped.is_empty() {
             eprintln!(
                 "--users all restores every user. Their last rules are in the generation's file \"users\"."
@@ -138,16 +168,15 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
-    /// Restores all but the user that this program logs in as, which may lose its password or permissions.
+    /// Restores all but this program's own user and roles.
     pub fn restore_others(&mut self, destination: &mut Destination) -> Result<(), BackupError> {
-        let own = self.users.remove_entry(destination.user().as_bytes());
-        let others = std::mem::replace(&mut self.users, own.into_iter().collect());
-        set(destination, others, &mut self.outcome)
+        let others = std::mem::take(&mut self.users);
+        set(destination, others, self.resets_roles, &mut self.outcome)
     }
 
-    /// Restores that user too, as the last step of a restore.
+    /// Restores those too, as the last step of a restore.
     pub fn finish(mut self, destination: &mut Destination) -> Result<Outcome, BackupError> {
-        set(destination, self.users, &mut self.outcome)?;
+        set(destination, self.own, self.resets_roles, &mut self.outcome)?;
         Ok(self.outcome)
     }
 }
@@ -155,14 +184,21 @@ impl<'a> Plan<'a> {
 fn set(
     destination: &mut Destination,
     users: Users<'_>,
+    resets_roles: bool,
     outcome: &mut Outcome,
 ) -> Result<(), BackupError> {
     let before = outcome.restored.len();
-    for (name, rules) in users {
-        let command: [&[u8]; 3] = [b"ACL", b"SETUSER", name];
-        let words = [&command[..], &CLEAR, &rules].concat();
+    for (principal, rules) in users {
+        let mut words: Vec<&[u8]> = match principal {
+            Principal::Role(name) => vec![b"ACL", b"SETROLE", name],
+            Principal::User(name) => vec![b"ACL", b"SETUSER", name, b"resetpass"],
+        };
+        if resets_roles && !principal.is_role() {
+            words.push(b"resetroles");
+        }
+        words.extend(CLEAR.into_iter().chain(rules));
         let answer = destination.attempt(|it| call(it, &words).map(drop))?;
-        outcome.note(KIND, escaped(name), answer);
+        outcome.note(principal.kind(), escaped(principal.name()), answer);
     }
     // A cluster stores its users itself.
     if outcome.restored.len() > before

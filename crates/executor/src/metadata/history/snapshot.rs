@@ -18,7 +18,8 @@ use crate::node::Node;
 pub(super) struct Snapshot {
     pub time_ms: u64,
     pub topology: Arc<Topology>,
-    users: BTreeMap<Vec<u8>, Arc<User>>,
+    /// Users and roles with their keys.
+    users: Vec<(Vec<u8>, Arc<User>)>,
     libraries: Arc<Libraries>,
     search: SearchMetadata,
     config: Arc<Config>,
@@ -26,13 +27,14 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub fn of(node: &Node) -> Snapshot {
+        let users = node.acl.directory().listed();
         Snapshot {
             time_ms: node.now_ms(),
             topology: match node.cluster() {
                 Some(cluster) => cluster.agreed_topology(),
                 None => ClusterView::of(node).topology,
             },
-            users: node.acl.users(),
+            users,
             libraries: node.functions.libraries(),
             search: node.indexes.metadata(),
             config: node.config.load_full(),

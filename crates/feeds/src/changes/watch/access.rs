@@ -57,11 +57,11 @@ impl Readable {
         else {
             return Ok(Readable::All);
         };
-        let (user, words) = (account.user(), OwnedRequest::new(&COMMAND));
+        let (permissions, words) = (account.permissions(), OwnedRequest::new(&COMMAND));
         let request = words.request();
         admit_again(node, account, selection.database, request)?;
         let checked = Checked::new(node, selection.database, (table::find(request)?, request));
-        let selectors = std::iter::once(user.root()).chain(user.selectors());
+        let selectors = permissions.selectors();
         let mut selectors = selectors.filter(|it| it.check(&checked).is_ok());
         match &selection.keys {
             Keys::One(key) => match selectors.any(|it| it.allows_key(key, READ)) {

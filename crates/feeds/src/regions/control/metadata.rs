@@ -26,7 +26,7 @@ pub(super) type Fingerprint = [u8; 32];
 #[derive(Serialize, Deserialize)]
 pub struct Metadata {
     fingerprint: Fingerprint,
-    /// The rules of each user, with hashes in place of passwords.
+    /// The rules of each user and role by its key, with hashes in place of passwords.
     pub users: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The code of each library.
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
