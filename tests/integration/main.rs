@@ -7,6 +7,7 @@ mod backup;
 mod changes;
 mod cluster;
 mod complexity;
+mod conditional_exec;
 mod conformance;
 mod costs;
 mod crash;

@@ -23,6 +23,7 @@ const INTENDED: &[(&[&str], &[&str], &str)] = &[
         &["arity", "flags"],
         "they take options, and are refused in transactions",
     ),
+    (&["exec"], &["arity"], "it takes Valkey's conditions"),
     (
         &["subscribe", "psubscribe", "ssubscribe"],
         &["flags"],

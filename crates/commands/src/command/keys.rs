@@ -1,5 +1,6 @@
 //! Keys among the arguments of a command, and how it uses them (`COMMAND GETKEYS`).
 
+use coterie_executor::session::multi::conditions_of;
 use coterie_executor::spec::Find;
 use coterie_executor::spec::key_access::{flags, incomplete, places};
 use coterie_executor::{CommandError, Flags, KeyFlags, KeySpec};
@@ -8,6 +9,12 @@ use coterie_protocol::Request;
 /// Returns the keys of a request in order, and how the command uses them.
 pub fn of(request: Request<'_>) -> Result<Vec<(&[u8], KeyFlags)>, CommandError> {
     let spec = super::asked_for(request)?.spec;
+    let conditions = conditions_of(spec, request);
+    if !conditions.is_empty() {
+        return Ok(Vec::from_iter(
+            conditions.iter().map(|it| (it.key, KeyFlags::READS)),
+        ));
+    }
     if spec.key_specs.is_empty() {
         return Err(CommandError::err("The command has no key arguments"));
     }

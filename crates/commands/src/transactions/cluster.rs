@@ -22,6 +22,7 @@ use coterie_executor::session::multi::{
 };
 use coterie_executor::session::{Origin, Session, track_read};
 use coterie_executor::spec::CommandSpec;
+use coterie_executor::spec::exec_conditions::{CONDITION_COMMAND, ExecCondition};
 use coterie_executor::spec::routing_keys::{NO_KEY, is_about_keys};
 use coterie_executor::statistics::{count_errors_within, finish_forwarded, show_script};
 use coterie_executor::{
@@ -30,6 +31,7 @@ use coterie_executor::{
 use coterie_protocol::internal::transaction::TransactionRequest;
 use coterie_protocol::{DatabaseId, Frame, OwnedRequest, PartitionId, ReplyWriter, Request, frame};
 
+use super::conditions::Preconditions;
 use super::exec::execute_all;
 use super::parts::Parts;
 
@@ -161,17 +163,19 @@ pub fn seen(call: &mut Call<'_, '_>) -> CommandResult {
 pub fn exec(
     mut opening: Opening<'_>,
     queue: &Arc<Queue>,
+    conditions: &[ExecCondition<'_>],
     early_change: Option<usize>,
 ) -> Result<Deferred, CommandError> {
     let mut watched = std::mem::take(&mut opening.session.watched);
     forget_failed(&mut watched);
     let spelled_out = vec![OnceCell::new(); queue.commands.len()];
-    let mut parts = Parts::new(&mut opening, queue, early_change, !watched.is_empty());
+    let may_abort = !(watched.is_empty() && conditions.is_empty());
+    let mut parts = Parts::new(&mut opening, queue, early_change, may_abort);
     let began = opening.batch.ticks;
     let target = divide(
         opening.reborrow(),
         (queue, &spelled_out),
-        &watched,
+        (&watched, conditions),
         &mut parts,
     );
     // The time of `EXEC` includes that of all commands.
@@ -185,10 +189,16 @@ pub fn exec(
 fn divide<'k>(
     mut opening: Opening<'_>,
     (queue, spelled_out): (&'k Queue, &'k [OnceCell<OwnedRequest>]),
-    watched: &'k [Watched],
+    (watched, conditions): (&'k [Watched], &[ExecCondition<'k>]),
     parts: &mut Parts,
 ) -> Result<Target<'k>, CommandError> {
     let (node, mut target) = (opening.node, Target::default());
+    // They come first, so that the transaction begins in their database.
+    for condition in conditions {
+        target.add(node, opening.session.origin.database, condition.key)?;
+        let words = condition.words().into_iter().map(Cow::Borrowed);
+        target.requests.push(words.collect());
+    }
     watched.iter().try_for_each(|it| target.watch(node, it))?;
     for (place, (queued, spelled_out)) in queue.commands.iter().zip(spelled_out).enumerate() {
         let Opening { session, batch, .. } = opening.reborrow();
@@ -355,10 +365,14 @@ pub fn execute_request(
             .iter()
             .map(|(key, seen)| (database, *key, Some(*seen))),
     );
-    let mut commands = Vec::with_capacity(requests.len());
+    let (mut commands, mut conditions) = (Vec::with_capacity(requests.len()), Vec::new());
     for request in requests.iter().map(OwnedRequest::request) {
         if request.name() == WATCHED {
             watched.push(watched_state(opening.node, request).ok_or(MALFORMED)?);
+            continue;
+        }
+        if request.name() == CONDITION_COMMAND.as_bytes() {
+            conditions.push(ExecCondition::at(request, 1)?);
             continue;
         }
         let command = table::find(request)?;
@@ -381,7 +395,10 @@ pub fn execute_request(
     let done = execute_all(
         opening.reborrow(),
         request.get(2),
-        &watched,
+        Preconditions {
+            watched: &watched,
+            conditions: &conditions,
+        },
         &commands,
         &mut payload,
         out,

@@ -10,21 +10,28 @@ use coterie_executor::reply::limit::{self, Budget};
 use coterie_executor::reply::write_error;
 use coterie_executor::routing::router::may_lock_any;
 use coterie_executor::session::ReplyMode;
-use coterie_executor::session::multi::{Queue, Watched};
+use coterie_executor::session::multi::{Queue, Watched, discarded};
+use coterie_executor::spec::exec_conditions::ExecCondition;
 use coterie_executor::spec::{Categories, Handler};
 use coterie_executor::statistics::Pending;
 use coterie_executor::table::Command;
 use coterie_executor::{CommandError, Deferred};
-use coterie_protocol::{DatabaseId, ReplyWriter, Request};
+use coterie_protocol::internal::Capability;
+use coterie_protocol::{ReplyWriter, Request};
 
+use super::conditions::Preconditions;
 use super::{ABORTED, cluster, indexes, parts};
 
 /// Executes the commands that were queued since `MULTI`.
 pub fn exec(
     mut opening: Opening<'_>,
-    _request: Request<'_>,
+    request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Deferred>, CommandError> {
+    let conditions = conditions(&opening, request).map_err(|error| {
+        opening.session.end_transaction();
+        discarded(&error.to_line())
+    })?;
     let Some(queue) = opening.session.queue.clone() else {
         return Err(CommandError::line("ERR EXEC without MULTI"));
     };
@@ -32,17 +39,18 @@ pub fn exec(
         opening.session.end_transaction();
         return Err(ABORTED);
     }
-    let early_change = indexes::last_early_change(&queue, !opening.session.watched.is_empty());
+    let may_abort = !(opening.session.watched.is_empty() && conditions.is_empty());
+    let early_change = indexes::last_early_change(&queue, may_abort);
     let early_change = early_change.inspect_err(|_| opening.session.end_transaction())?;
     if opening.batch.routes.is_some()
         || early_change.is_some()
         || parts::may_need_change(&queue) && opening.node.agreed.lone_change().is_none()
     {
-        return cluster::exec(opening, &queue, early_change).map(Some);
+        return cluster::exec(opening, &queue, &conditions, early_change).map(Some);
     }
     let start = out.len();
     let mut payload = std::mem::take(&mut opening.session.payload);
-    let done = run(opening.reborrow(), &queue, &mut payload, out);
+    let done = run(opening.reborrow(), &queue, &conditions, &mut payload, out);
     let Opening { node, session, .. } = opening;
     session.payload = payload;
     // If the transaction has to be tried again, the queue must be unchanged.
@@ -59,11 +67,24 @@ pub fn exec(
     })))
 }
 
-/// Executes the queued commands, unless a watched key was changed. Returns the deferred replies, and their positions in
-/// the output.
+fn conditions<'r>(
+    opening: &Opening<'_>,
+    request: Request<'r>,
+) -> Result<Vec<ExecCondition<'r>>, CommandError> {
+    let conditions = ExecCondition::all(request)?;
+    // The leader may run the last release.
+    if !conditions.is_empty() && opening.batch.routes.is_some() {
+        opening.node.require(Capability::NewerRedis)?;
+    }
+    Ok(conditions)
+}
+
+/// Executes the queued commands, unless a watched key was changed or a condition fails. Returns the deferred replies, and
+/// their positions in the output.
 fn run(
     mut opening: Opening<'_>,
     queue: &Queue,
+    conditions: &[ExecCondition<'_>],
     payload: &mut Vec<u8>,
     out: &mut Vec<u8>,
 ) -> Result<Vec<(usize, Pending)>, CommandError> {
@@ -80,7 +101,11 @@ fn run(
         .collect();
     let take_back = opening.session.choices();
     let mode = opening.session.reply_mode;
-    let result = execute_all(opening.reborrow(), None, &states, &commands, payload, out);
+    let before = Preconditions {
+        watched: &states,
+        conditions,
+    };
+    let result = execute_all(opening.reborrow(), None, before, &commands, payload, out);
     let session = opening.session;
     match &result {
         Err(error) if error.restarts() => {
@@ -93,15 +118,12 @@ fn run(
     result
 }
 
-/// A key, and the fingerprint that it must have; `None` if that is unknown.
-pub type State<'k> = (DatabaseId, &'k [u8], Option<u64>);
-
-/// Executes commands as one transaction, unless a watched key has a different fingerprint. In a cluster, the partition of the key
+/// Executes commands as one transaction, if its preconditions hold. In a cluster, the partition of the key
 /// that it was `routed_by` records its id.
 pub fn execute_all<'k>(
     mut opening: Opening<'_>,
     routed_by: Option<&'k [u8]>,
-    watched: &[State<'k>],
+    before: Preconditions<'_, 'k>,
     commands: &[(&'static Command, Request<'k>)],
     payload: &mut Vec<u8>,
     out: &mut Vec<u8>,
@@ -121,7 +143,7 @@ pub fn execute_all<'k>(
     reach.everything |= !is_confined
         && !commands.iter().all(|it| it.0.spec.may_be_repeated())
         && commands.iter().any(may_link);
-    reach.keys.extend(watched.iter().map(|(_, key, _)| key));
+    reach.keys.extend(before.keys());
     let (began, start) = (opening.batch.ticks, out.len());
     loop {
         let changes_session = commands
@@ -131,7 +153,7 @@ pub fn execute_all<'k>(
         let done = attempt(
             opening.reborrow(),
             (&reach, routed_by.is_some()),
-            watched,
+            before,
             commands,
             payload,
             out,
@@ -150,7 +172,7 @@ pub fn execute_all<'k>(
 fn attempt<'k>(
     opening: Opening<'_>,
     (reach, is_routed): (&Reach<'k>, bool),
-    watched: &[State<'k>],
+    before: Preconditions<'_, 'k>,
     commands: &[(&'static Command, Request<'k>)],
     payload: &mut Vec<u8>,
     out: &mut Vec<u8>,
@@ -161,14 +183,11 @@ fn attempt<'k>(
         return Ok(transaction.commit(&[]));
     }
     let began = out.len();
-    let resp = transaction.session().origin.resp;
-    let data = transaction.data();
-    let is_same =
-        |(database, key, seen): &State<'k>| *seen == Some(data.fingerprint(*database, key));
-    if !watched.iter().all(is_same) {
-        ReplyWriter::new(out, resp).null_array();
+    if !before.check(&mut transaction, out)? {
         return Ok(transaction.commit(&out[began..]));
     }
+    let resp = transaction.session().origin.resp;
+    let data = transaction.data();
     if data.may_have_stubs() && !commands.iter().all(|it| it.0.spec.may_be_repeated()) {
         forbid_misses(data)?;
     }

@@ -6,9 +6,9 @@ use coterie_executor::CommandError;
 use coterie_executor::session::multi::Queue;
 use coterie_executor::spec::{CommandSpec, Flags, Handler};
 
-/// An early change would remain although a watched key aborts the transaction.
+/// An early change would remain although a watched key or a condition aborts the transaction.
 const WATCHED: CommandError = CommandError::line(
-    "EXECABORT After WATCH, a transaction can't change an index and then run a query or a script",
+    "EXECABORT After WATCH or with conditions, a transaction can't change an index and then run a query or a script",
 );
 const BETWEEN: CommandError = CommandError::line(
     "EXECABORT A transaction can change indexes before or after its queries and scripts, but not between them",
@@ -25,7 +25,7 @@ pub fn may_use(spec: &CommandSpec) -> bool {
 }
 
 /// Returns the place of the last change that has to precede the commands with keys.
-pub fn last_early_change(queue: &Queue, is_watching: bool) -> Result<Option<usize>, CommandError> {
+pub fn last_early_change(queue: &Queue, may_abort: bool) -> Result<Option<usize>, CommandError> {
     let last_use = queue.commands.iter().rposition(|it| may_use(it.spec()));
     let mut earlier = queue.commands[..last_use.unwrap_or(0)].iter();
     let Some(place) = earlier.rposition(|it| is_change(it.spec())) else {
@@ -34,7 +34,7 @@ pub fn last_early_change(queue: &Queue, is_watching: bool) -> Result<Option<usiz
     // Only commands without keys keep their place before it.
     let is_overtaken =
         |spec: &CommandSpec| may_use(spec) && !matches!(spec.handler, Handler::Control(_));
-    if is_watching {
+    if may_abort {
         Err(WATCHED)
     } else if queue.commands[..place]
         .iter()

@@ -1,6 +1,7 @@
 //! Transactions: `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`.
 
 mod cluster;
+mod conditions;
 mod exec;
 mod indexes;
 mod parts;

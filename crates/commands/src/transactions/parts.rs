@@ -1,8 +1,8 @@
 //! The commands without keys of a transaction in a cluster, and their replies among those of the leader.
 //!
 //! They concern the connection or its node (`PING`, `SELECT`, `CLIENT …`), which executes them in their order. They precede
-//! the commands with keys, which thus see changed users, libraries and settings. After `WATCH` they follow those instead,
-//! because only the leader's reply tells whether the transaction takes place.
+//! the commands with keys, which thus see changed users, libraries and settings. After `WATCH`, or if `EXEC` has conditions,
+//! they follow those instead, because only the leader's reply tells whether the transaction takes place.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::indexes;
 use crate::client::set_name;
 
 const PARTIAL: CommandError = CommandError::line(
-    "EXECABORT A watched key has changed, so no command with keys was executed. Commands without keys, such as changes of functions, tracking, users and settings, had to precede those and may have taken effect",
+    "EXECABORT A watched key has changed or a condition has failed, so no command with keys was executed. Commands without keys, such as changes of functions, tracking, users and settings, had to precede those and may have taken effect",
 );
 
 fn is_about_agreed(spec: &CommandSpec) -> bool {
@@ -68,7 +68,7 @@ enum Part {
     Change(Pending),
     /// A command without keys that must see such a change, and is executed after it.
     Behind(Box<Session>, OwnedRequest),
-    /// The command at this place of the queue, which waits for the leader's check of the watched keys.
+    /// The command at this place of the queue, which waits for the leader's check of the watched keys and conditions.
     Postponed(usize),
     /// The next reply of the node that executes the commands with keys.
     There,
@@ -99,7 +99,7 @@ impl Parts {
         opening: &mut Opening<'_>,
         queue: &Arc<Queue>,
         early_change: Option<usize>,
-        is_watching: bool,
+        may_abort: bool,
     ) -> Self {
         let session = &mut *opening.session;
         session.request.messages = Some(Vec::new());
@@ -117,7 +117,7 @@ impl Parts {
             list: Vec::with_capacity(queue.commands.len()),
             queue: queue.clone(),
             early_change,
-            postpones: is_watching && !needs_its_order(queue),
+            postpones: may_abort && !needs_its_order(queue),
             has_change: false,
             undo,
             replies: Budget::new(opening.batch.reply_limit),
@@ -180,7 +180,7 @@ impl Parts {
         self.undo.take().into_iter().for_each(|undo| undo(session));
     }
 
-    /// Goes on with the leader's reply to a transaction that watches keys.
+    /// Goes on with the leader's reply to a transaction that watches keys or has conditions.
     fn execute_postponed(
         mut self,
         node: Arc<Node>,
@@ -267,7 +267,7 @@ impl Parts {
         Box::pin(async move {
             self.complete_changes(&node).await;
             let reply = leader.await;
-            if is_aborted(&reply) && !self.postpones {
+            if (is_aborted(&reply) || reply.starts_with(b"-EXECABORT")) && !self.postpones {
                 return encoded(publisher.origin.resp, |it| it.error(PARTIAL.to_line()));
             }
             if !was_executed(&reply) {
@@ -331,7 +331,7 @@ fn take_messages(session: &mut Session) -> Vec<Message> {
     session.request.messages.take().unwrap_or_default()
 }
 
-/// Returns whether the reply to a transaction is the null of a changed watched key.
+/// Returns whether the reply to a transaction is the null of a changed watched key or a failed condition.
 fn is_aborted(reply: &[u8]) -> bool {
     reply.starts_with(b"*-1") || reply.starts_with(b"_")
 }

@@ -1,11 +1,13 @@
 //! Table of the transaction commands.
 
 use coterie_executor::distributed::{self, message, participant};
+use coterie_executor::spec::exec_conditions::CONDITION_COMMAND;
 use coterie_executor::spec::{
-    Categories, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, Locks, Parts, command,
+    Argument, Categories, CommandSpec, Flags, Handler, KEYS, KeyFlags, KeySpec, Keys, Locks, Parts,
+    block, command, one_of, string,
 };
 
-use super::{cluster, discard, exec, multi, unwatch, watch};
+use super::{cluster, conditions, discard, exec, multi, unwatch, watch};
 
 /// Common properties of the transaction commands.
 const TRANSACTION: CommandSpec = CommandSpec::NEW
@@ -34,6 +36,16 @@ const TWO_PHASE: CommandSpec = TRANSACTION
     })
     .complexity("That of the transaction's commands");
 
+/// The key of a condition, which no key specification describes.
+const CHECKED: Argument = Argument::new("key", "key");
+const COMPARED: &[Argument] = &[CHECKED, string("value")];
+const CONDITIONS: &[Argument] = &[
+    block("ifeq", COMPARED).after("IFEQ"),
+    block("ifne", COMPARED).after("IFNE"),
+    block("nx", &[CHECKED]).after("NX"),
+    block("xx", &[CHECKED]).after("XX"),
+];
+
 /// `MULTI` and related commands.
 pub static COMMANDS: &[CommandSpec] = &[
     command("multi", 1, FOR_CLIENT)
@@ -42,12 +54,13 @@ pub static COMMANDS: &[CommandSpec] = &[
         .summary("Begins a transaction: commands are queued until EXEC executes them.")
         .flags(&[Flags::FAST, Flags::ALLOW_BUSY, Flags::REFUSES_MULTI])
         .since("1.2.0"),
-    command("exec", 1, FOR_CLIENT)
+    command("exec", -1, FOR_CLIENT)
         .handler(Handler::Transaction(exec::exec))
-        .summary("Executes the commands queued since MULTI, unless a watched key was changed.")
+        .summary("Executes the commands queued since MULTI, unless a watched key was changed or a condition fails.")
         .flags(&[Flags::SKIP_SLOWLOG, Flags::ENDS_MULTI])
         .since("1.2.0")
-        .complexity("That of the transaction's commands"),
+        .complexity("That of the transaction's commands")
+        .arguments(&[one_of("condition", CONDITIONS).since("9.2.0").zero_or_more()]),
     command("discard", 1, FOR_CLIENT)
         .with_stale_users()
         .handler(Handler::Control(discard))
@@ -122,4 +135,19 @@ pub static COMMANDS: &[CommandSpec] = &[
         .positions(Keys::ALL)
         .parts(Parts::Values)
         .complexity("O(1) for each key"),
+    command(CONDITION_COMMAND, -3, TRANSACTION)
+        .handler(Handler::Data(conditions::condition))
+        .summary("Internal: whether a condition of EXEC holds.")
+        .flags(&[
+            Flags::READONLY,
+            Flags::UNLOGGED,
+            Flags::INTERNAL,
+            Flags::BEFORE_WRITE,
+        ])
+        .positions(Keys::Range {
+            first: 2,
+            last: 2,
+            step: 1,
+        })
+        .since("9.2.0"),
 ];

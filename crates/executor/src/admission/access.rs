@@ -6,6 +6,7 @@ use coterie_config::acl::{Access, AccessRequest};
 use coterie_protocol::{DatabaseId, Request};
 
 use crate::node::Node;
+use crate::session::multi::conditions_of;
 use crate::spec::key_access::accesses;
 use crate::table::Command;
 use crate::{Flags, KeyFlags, Locks};
@@ -53,7 +54,12 @@ impl AccessRequest for Checked<'_> {
     fn keys(&self) -> Vec<(usize, Access)> {
         let spec = self.command.spec;
         if spec.key_specs.is_empty() {
-            return Vec::new();
+            let read = Access {
+                reads: true,
+                writes: false,
+            };
+            let conditions = conditions_of(spec, self.request).into_iter();
+            return conditions.map(|it| (it.place, read)).collect();
         }
         let access = |flags: KeyFlags| Access {
             reads: flags.contains(KeyFlags::ACCESS),
@@ -75,6 +81,9 @@ impl AccessRequest for Checked<'_> {
 
     fn databases(&self) -> Option<Vec<(usize, u32)>> {
         let spec = self.command.spec;
+        if !conditions_of(spec, self.request).is_empty() {
+            return Some(vec![(0, u32::from(self.database.0))]);
+        }
         Some(spec.databases_of(self.request, self.database, self.database_count))
     }
 }

@@ -12,6 +12,7 @@ use super::denial::{Denial, dialect};
 use crate::node::Node;
 use crate::session::Session;
 use crate::session::client_info::describe;
+use crate::session::multi::is_exec;
 use crate::table::{self, Command};
 use crate::{CommandError, CommandResult, Control, Handler};
 
@@ -50,11 +51,14 @@ pub(super) fn check_from(
         // A request with an id may have been executed by a lost node, and a refusal would say that it was not.
         Source::Unblocked if session.request.operation.is_some() => Ok(()),
         Source::Unblocked if dialect(node) == Dialect::Redis7 => Ok(()),
-        _ => account.check(&Checked::new(
-            node,
-            database_of(session, source),
-            (command, request),
-        )),
+        _ => {
+            // The conditions of an `EXEC` are checked before any queued `SELECT`.
+            let database = match is_exec(command.spec) {
+                true => session.origin.database,
+                false => database_of(session, source),
+            };
+            account.check(&Checked::new(node, database, (command, request)))
+        }
     }
 }
 

@@ -19,10 +19,11 @@ use crate::cluster::time_limit::time_limit;
 use crate::delay::Delay;
 use crate::node::Node;
 use crate::reply::limit::{self, Budget};
-use crate::reply::{WRITE_UNKNOWN, error};
+use crate::reply::{WRITE_UNKNOWN, error, error_line};
 use crate::routing::router::SPREAD;
-use crate::session::multi::{WATCHED, watched_state};
+use crate::session::multi::{WATCHED, discarded, watched_state};
 use crate::session::{Message, Origin, Session};
+use crate::spec::exec_conditions::CONDITION_COMMAND;
 use crate::{CommandError, Handler, statistics, table};
 
 /// Interval of the attempts while a participant is paused.
@@ -49,7 +50,7 @@ pub(super) struct Transaction {
 /// The commands of a transaction.
 #[derive(Default)]
 struct Program {
-    /// Reads of the watched keys' fingerprints, and the replies that they must have.
+    /// Reads of the watched keys' fingerprints, then the conditions of `EXEC`, and the replies that they must have.
     watches: Vec<Statement>,
     expected: Vec<Vec<u8>>,
     statements: Vec<Statement>,
@@ -87,12 +88,17 @@ impl Program {
                 .iter()
                 .map(|words| OwnedRequest::new(words)),
         );
+        let mut conditions = Vec::new();
         for request in requests.iter().map(OwnedRequest::request) {
             if request.name() == WATCHED {
                 watched.push(watched_state(node, request).ok_or(MALFORMED)?);
                 continue;
             }
             let statement = Statement::new(request.into(), database, resp)?;
+            if statement.spec.name == CONDITION_COMMAND {
+                conditions.push(statement);
+                continue;
+            }
             match statement.spec.handler {
                 // Only `SELECT` is sent along.
                 Handler::Control(_) => {
@@ -114,6 +120,10 @@ impl Program {
             program
                 .expected
                 .push(format!("*1\r\n:{}\r\n", seen.ok_or(MALFORMED)? as i64).into());
+        }
+        for condition in conditions {
+            program.watches.push(condition);
+            program.expected.push(b":1\r\n".to_vec());
         }
         Ok(program)
     }
@@ -208,7 +218,7 @@ impl Transaction {
             });
         }
         self.node.distributed.commits.fetch_add(1, Relaxed);
-        // The reply has no elements if a watched key has changed.
+        // The reply has no elements if a watched key has changed, or a condition has failed.
         if program.is_exec && !body(&output.reply).is_empty() {
             self.record(&program.statements, began);
         }
@@ -261,8 +271,12 @@ impl Transaction {
     ) -> Result<(Output, Vec<Message>), Abort> {
         let (mut all, mut messages) = (Output::default(), Vec::new());
         let seen = attempt.run_all(&program.watches).await?;
-        if !seen.iter().map(|it| &it.reply).eq(&program.expected) {
-            ReplyWriter::new(&mut all.reply, self.origin.resp).null_array();
+        let mut replies = seen.iter().map(|it| &it.reply).zip(&program.expected);
+        if let Some((failed, _)) = replies.find(|(reply, expected)| reply != expected) {
+            match error_line(failed) {
+                Some(line) => all.reply = error(self.origin.resp, &discarded(line).to_line()),
+                None => ReplyWriter::new(&mut all.reply, self.origin.resp).null_array(),
+            }
             return Ok((all, messages));
         }
         if program.is_exec {

@@ -32,8 +32,9 @@ pub fn needs(node: &Node, session: &Session, spec: &CommandSpec, request: Reques
     let is_exec = multi::is_exec(spec);
     let queued = (session.queue.iter().filter(|_| is_exec)).flat_map(|queue| &queue.commands);
     let watched = session.watched.iter().filter(|_| is_exec);
-    let mut partitions =
-        Vec::from_iter(watched.map(|it| node.engine.store().partition_of(&it.key)));
+    let conditions = multi::conditions_of(spec, request);
+    let checked = (watched.map(|it| &it.key[..])).chain(conditions.iter().map(|it| it.key));
+    let mut partitions = Vec::from_iter(checked.map(|key| node.engine.store().partition_of(key)));
     for (spec, request) in queued
         .map(|it| (it.spec(), it.request()))
         .chain([(spec, request)])

@@ -114,6 +114,7 @@ impl Context<'_> {
             });
         }
         if multi::is_exec(spec)
+            && request.len() == 1
             && let Some(transaction) = as_one_request(node, session, self.batch)
         {
             return Break(self.execute_as_one_request(call, transaction.request()));

@@ -50,7 +50,7 @@ pub fn enqueue(
     Ok(())
 }
 
-/// Encodes the session's transaction as one `COTERIE.UNIT` request, whose reply is that of its `EXEC`. That takes one leader for
+/// Encodes the session's transaction as one `COTERIE.UNIT` request, whose reply is that of a plain `EXEC`. That takes one leader for
 /// all keys, and only commands on keys that leave nothing to do for the client's node.
 pub(crate) fn as_one_request(
     node: &Node,

@@ -11,6 +11,7 @@ use super::{Origin, Session};
 use crate::call::size::request_bytes;
 use crate::clients::reply_memory::SPARE_BYTES;
 use crate::node::Node;
+use crate::spec::exec_conditions::ExecCondition;
 use crate::spec::{CommandSpec, Flags, Handler};
 use crate::table::{self, Command};
 use crate::{CommandError, CommandResult};
@@ -132,6 +133,14 @@ pub(crate) fn is_exec(spec: &CommandSpec) -> bool {
     spec.flags.contains(Flags::ENDS_MULTI) && matches!(spec.handler, Handler::Transaction(_))
 }
 
+/// Returns the conditions of an `EXEC`; none for other commands, or if they are invalid.
+pub fn conditions_of<'r>(spec: &CommandSpec, request: Request<'r>) -> Vec<ExecCondition<'r>> {
+    match is_exec(spec) {
+        true => ExecCondition::all(request).unwrap_or_default(),
+        false => Vec::new(),
+    }
+}
+
 /// Returns the flags of everything that a command executes: for `EXEC`, including those of the queued commands.
 pub fn flags(session: &Session, spec: &CommandSpec) -> Flags {
     match &session.queue {
@@ -148,10 +157,7 @@ pub fn refused(
 ) -> Option<CommandError> {
     if spec.is_some_and(is_exec) {
         session.end_transaction();
-        let line = error.to_line();
-        let line = line.strip_prefix(b"ERR ").unwrap_or(&line);
-        let before = b"EXECABORT Transaction discarded because of: ";
-        return Some(CommandError::Bytes([before.as_slice(), line].concat()));
+        return Some(discarded(&error.to_line()));
     }
     if let Some(queue) = session.queue.as_mut().and_then(Arc::get_mut) {
         queue.failed = true;
@@ -160,6 +166,13 @@ pub fn refused(
         }
     }
     None
+}
+
+/// Returns the reply to an `EXEC` that has ended its transaction because of an error.
+pub fn discarded(line: &[u8]) -> CommandError {
+    let line = line.strip_prefix(b"ERR ").unwrap_or(line);
+    let before = b"EXECABORT Transaction discarded because of: ";
+    CommandError::Bytes([before.as_slice(), line].concat())
 }
 
 /// Command that executes a transaction in a cluster. Its arguments are a [`TransactionRequest`] and then all keys.

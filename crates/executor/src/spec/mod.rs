@@ -5,6 +5,7 @@ mod builder;
 pub mod categories;
 mod databases;
 mod docs;
+pub mod exec_conditions;
 mod guarded;
 pub mod key_access;
 mod keys;
