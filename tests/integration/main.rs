@@ -1,11 +1,13 @@
 //! The default tier: real server processes on loopback, for an ordinary user without other tools.
 
+mod acl_roles;
 mod api;
 mod audit;
 mod backup;
 mod changes;
 mod cluster;
 mod complexity;
+mod conditional_exec;
 mod conformance;
 mod costs;
 mod crash;
