@@ -57,6 +57,10 @@ impl Log {
         let memory = options.shared_memory.as_deref();
         let witness = memory.map(|memory| Witness::of(memory, &directory, log_id));
         let last_run = LastRun::of(&directory, options.boot.as_deref(), witness.as_ref())?;
+        let takes_space = files.takes_space_again(
+            &directory.join(directory::FORMAT_NAME),
+            &directory.join(PREPARED_NAME),
+        );
         let seed = record::seed(log_id);
         let lease = Lease::new(());
         let readers = Arc::downgrade(&lease);
@@ -64,6 +68,7 @@ impl Log {
             files: &*files,
             directory: &directory,
             segment_bytes,
+            takes_space,
             workshop: Workshop {
                 files: &*files,
                 directory: &directory,
@@ -93,10 +98,6 @@ impl Log {
         note_untimed(&*files, &directory, end)?;
         take_over(&options, &mut format)?;
         let margin = MARGIN_BYTES.min(segment_bytes / 8) & !7;
-        let takes_space = files.takes_space_again(
-            &directory.join(directory::FORMAT_NAME),
-            &directory.join(PREPARED_NAME),
-        );
         let limits = Limits {
             segment_bytes,
             pending_bytes: options.pending_bytes,
@@ -249,6 +250,7 @@ struct Opening<'a> {
     files: &'a dyn Files,
     directory: &'a Path,
     segment_bytes: u32,
+    takes_space: bool,
     workshop: Workshop<'a>,
     last_run: &'a LastRun,
     lease: Lease,
@@ -329,7 +331,11 @@ impl Opening<'_> {
         let capacity = self.segment_bytes.max(least);
         let io = |action| OpenError::io(action, &path);
         if !exists {
-            let made = self.workshop.fill(capacity);
+            let made = match self.takes_space || self.workshop.durability == Durability::Always {
+                true => self.workshop.fill(capacity),
+                // Zeros would take most of the start's time.
+                false => self.workshop.allocate(capacity),
+            };
             return made
                 .and_then(|file| self.workshop.finish(number, file, false))
                 .map_err(io("preparing"));

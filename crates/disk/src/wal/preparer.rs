@@ -189,7 +189,10 @@ impl Preparer {
                 }
             }
         }
-        let file = match !shared.takes_space && (is_fast || job.capacity > shared.segment_bytes) {
+        // Many servers, such as those of tests, never reach their first spare segment.
+        let is_first = self.last_prepared.is_none() && shared.durability() != Durability::Always;
+        let is_large = job.capacity > shared.segment_bytes;
+        let file = match !shared.takes_space && (is_fast || is_first || is_large) {
             true => workshop.allocate(job.capacity)?,
             false => workshop.fill(job.capacity)?,
         };
