@@ -2,7 +2,6 @@
 
 mod builder;
 mod database;
-mod temporary;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +17,7 @@ use coterie_executor::cluster::{ClusterView, LayoutState, LayoutStatus};
 use coterie_executor::node;
 use coterie_executor::readiness::failures;
 
-use crate::running::Running;
-use temporary::Temporary;
+use crate::running::{Running, Temporary};
 
 /// Pause between two checks of a node that is not ready.
 const READINESS_INTERVAL: Duration = Duration::from_millis(20);

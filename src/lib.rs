@@ -46,7 +46,7 @@ pub use tier::ValueStore;
 
 // For the server binary.
 #[doc(hidden)]
-pub use running::restart;
+pub use running::{Temporary, restart};
 
 // `src/README.md` explains the console, and how a cluster creates and heals itself.
 mod embed;

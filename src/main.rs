@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 
 use coterie::config::{Config, Loaded};
-use coterie::restart;
+use coterie::{Temporary, restart};
 use coterie_config::{logging, service};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::signal::unix::{SignalKind, signal};
@@ -70,7 +70,7 @@ fn run() -> Result<(), Box<dyn Error>> {
         })
 }
 
-async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), Box<dyn Error>> {
+async fn serve(mut config: Config, log_control: logging::LogControl) -> Result<(), Box<dyn Error>> {
     // Handled from here on, as recovery may take a while: closing the terminal does not stop the
     // server.
     let mut hangup = signal(SignalKind::hangup())?;
@@ -85,6 +85,7 @@ async fn serve(config: Config, log_control: logging::LogControl) -> Result<(), B
             )?;
         }
     }
+    let _temporary = Temporary::for_server(&mut config)?;
     let prepared = restart::prepare(config)?;
     // Before the first client is served: a signal must not end the process with a write that the log has not synced.
     let node = prepared.node().clone();

@@ -9,12 +9,8 @@ use std::sync::Arc;
 use coterie_config::{Config, Durability, Quorum, Secret};
 
 use super::Node;
-use super::temporary::Temporary;
-use crate::running::{NodeError, Running};
+use crate::running::{NodeError, Running, Temporary};
 use crate::tier::ValueStore;
-
-/// An ephemeral node starts quickly and takes little space, since the temporary directory may be in memory.
-const EPHEMERAL_SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Settings of a [`Node`] before it starts. The builder reads no configuration file and no environment variables.
 ///
@@ -49,7 +45,7 @@ impl Builder {
     /// Sets the directory of the write-ahead log and the checkpoints; `./data` by default.
     pub fn directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.config.dir = directory.into();
-        self.is_ephemeral = false;
+        (self.is_ephemeral, self.config.ephemeral) = (false, false);
         self
     }
 
@@ -151,11 +147,11 @@ impl Builder {
             .check(&["replicas", "read-quorum", "write-quorum"])
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidInput, reason))?;
         let create = || Temporary::create(&std::env::temp_dir());
-        let temporary = self.is_ephemeral.then(create).transpose()?;
+        config.ephemeral |= self.is_ephemeral;
+        let temporary = config.ephemeral.then(create).transpose()?;
         if let Some(temporary) = &temporary {
             config.dir = temporary.data();
             config.durability = Durability::Os;
-            config.log_segment_size = config.log_segment_size.min(EPHEMERAL_SEGMENT_BYTES);
         }
         let running = Running::start_with(config, self.values.0)?;
         Ok(Node {

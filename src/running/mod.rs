@@ -9,6 +9,7 @@ mod defragmentation;
 mod index_share;
 mod preflight;
 pub mod restart;
+mod temporary;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -41,6 +42,7 @@ use tokio::task::JoinSet;
 use crate::http::{self, Http, HttpError};
 use crate::tier::ValueStore;
 use cluster::{ClusterError, ClusterNode};
+pub use temporary::Temporary;
 
 /// A node that has its data, and accepts no clients yet.
 pub struct Prepared {
@@ -511,7 +513,8 @@ fn warnings(Configured { config, users }: &Configured) -> Vec<String> {
 
 fn engine_options(config: &Config) -> Result<EngineOptions, NodeError> {
     let mut options = EngineOptions::of(config).ok_or(NodeError::Partitions)?;
-    options.log.shared_memory = Some(coterie_base::system::shared_memory());
+    // An ephemeral node has no next start, and would leave its witness behind.
+    options.log.shared_memory = (!config.ephemeral).then(coterie_base::system::shared_memory);
     let seed = cluster::known_seed(config)?;
     Ok(EngineOptions { seed, ..options })
 }

@@ -43,6 +43,8 @@ pub(super) enum Obstacle {
         "the installed program reads data format {0}, and the upgrade to format {1} can no longer be rolled back"
     )]
     OlderProgram(u32, u32),
+    #[error("an ephemeral server starts without data")]
+    Ephemeral,
     #[error("{0} is a pipe, which can't be read a second time")]
     Pipe(PathBuf),
     #[error(
@@ -65,6 +67,9 @@ pub(super) enum Obstacle {
 pub(super) fn check(node: &Node) -> Result<(), Obstacle> {
     let now = node.config.load_full();
     let files = reread(&now)?;
+    if now.ephemeral || files.config.ephemeral {
+        return Err(Obstacle::Ephemeral);
+    }
     let (next, _) = checked_settings(&files, &Unsaved::of(node, Some(&files)))?;
     check_data(node, &now, &next)?;
     node.engine.check_fit(&next, 0)?;

@@ -7,7 +7,7 @@ use coterie_commands::config::unsaved::Unsaved;
 use coterie_config::{Config, service};
 use coterie_executor::node::Node;
 
-use super::{NodeError, Prepared, configured, preflight};
+use super::{NodeError, Prepared, Temporary, configured, preflight};
 
 /// Prepares a node with settings from the command line of this process. The node takes over what [`start_again`] has
 /// left, and accepts requests to restart.
@@ -29,7 +29,8 @@ pub fn prepare(config: Config) -> Result<Prepared, NodeError> {
 ///
 /// # Errors
 /// A node would not start with them.
-pub fn check_config(config: Config) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+pub fn check_config(mut config: Config) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+    let _temporary = Temporary::for_server(&mut config)?;
     let configured = configured(config)?;
     preflight::check_start(&configured)?;
     Ok(super::warnings(&configured))

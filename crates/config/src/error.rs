@@ -13,6 +13,8 @@ pub struct ValueError(Cow<'static, str>);
 
 impl ValueError {
     pub(crate) const IMMUTABLE: Self = Self::fixed("can't set immutable config");
+    pub(crate) const EPHEMERAL: Self =
+        Self::fixed("an ephemeral server keeps no data; start it with 'ephemeral no'");
     pub(crate) const DUPLICATE: Self = Self::fixed("duplicate parameter");
     pub(crate) const NOT_AN_INTEGER: Self =
         Self::fixed("argument couldn't be parsed into an integer");

@@ -1,5 +1,8 @@
 //! Texts made from the table: `--help`, `--version` and `--print-default-config`.
 
+use coterie_base::redis_version::REDIS_VERSION;
+
+use crate::ephemeral::has_redis_name;
 use crate::kind::Kind;
 use crate::parameter::{self, Change, Parameter};
 use crate::table::CLUSTER_ENABLED;
@@ -10,7 +13,12 @@ const WIDTH: usize = 100;
 
 /// Returns the text of `--version`.
 pub(crate) fn version() -> String {
-    format!("coterie {}\n", coterie_base::version::description())
+    let own = format!("coterie {}\n", coterie_base::version::description());
+    match has_redis_name() {
+        // Scripts take the first number, or the third word.
+        true => format!("Redis server v={REDIS_VERSION} bits={} {own}", usize::BITS),
+        false => own,
+    }
 }
 
 /// Returns the text of `--help`.

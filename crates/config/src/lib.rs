@@ -24,6 +24,7 @@ pub mod acl;
 mod address;
 pub mod descriptors;
 mod environment;
+mod ephemeral;
 mod error;
 mod example;
 mod file;
@@ -57,6 +58,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 pub use address::Address;
 pub use error::{ConfigError, Place, RewriteError, SetError, ValueError};
@@ -110,6 +112,8 @@ struct Sources {
     announces_members: bool,
     /// Whether a source says `cluster-enabled no`, which means more than the default of the same value.
     disables_cluster: bool,
+    /// See [`Config::make_ephemeral`].
+    replaced: Option<ephemeral::Replaced>,
     /// The source of each setting that one has given, by its proper name.
     stated: BTreeMap<&'static str, Source>,
     /// Warnings about environment variables that were ignored.
@@ -255,6 +259,12 @@ impl Config {
                 return Err(SetError::failed(name, ValueError::IMMUTABLE));
             }
         }
+        if self.ephemeral
+            && redis_files::is_appendonly(&config)
+            && !redis_files::is_appendonly(self)
+        {
+            return Err(SetError::failed(b"appendonly", ValueError::EPHEMERAL));
+        }
         Ok(config)
     }
 
@@ -302,15 +312,18 @@ impl Config {
     ///
     /// No file was loaded, or it can't be read, understood or written.
     pub fn rewrite(&self) -> Result<(), RewriteError> {
-        rewrite::rewrite(self)
+        rewrite::rewrite(&self.as_configured())
     }
 
     /// Returns the number of threads that serve clients.
     #[must_use]
     #[doc(hidden)]
     pub fn thread_count(&self) -> usize {
+        // Finding it takes several reads of the files of cgroups.
+        static CORES: LazyLock<usize> =
+            LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
         match self.threads {
-            0 => std::thread::available_parallelism().map_or(1, usize::from),
+            0 => *CORES,
             threads => threads,
         }
     }

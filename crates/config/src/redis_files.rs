@@ -29,6 +29,22 @@ pub fn is_appendonly_given(config: &Config) -> bool {
     config.inert.is_given("appendonly")
 }
 
+pub(crate) fn is_appendonly(config: &Config) -> bool {
+    setting(config, "appendonly") == "yes"
+}
+
+/// Returns whether the settings say that redis-server writes neither file by itself. Its default has save points.
+pub(crate) fn are_turned_off(config: &Config) -> bool {
+    config.inert.is_given("save") && save_points(config).is_empty() && !is_appendonly(config)
+}
+
+/// Returns whether there is a data file of redis-server, be it one that a start would not load.
+pub(crate) fn exist(config: &Config) -> bool {
+    let mut directories = [&*config.dir].into_iter().chain(working_directory(config));
+    stale_log(config).is_some()
+        || directories.any(|it| it.join(setting(config, "dbfilename")).is_file())
+}
+
 /// Returns the pairs of seconds and changes after which the RDB file is written.
 pub fn save_points(config: &Config) -> Vec<(u64, u64)> {
     // This is asked every second, so it skips the search of all settings.
@@ -40,7 +56,7 @@ pub fn save_points(config: &Config) -> Vec<(u64, u64)> {
 /// Returns the RDB file that `SAVE` writes; `None` if `dbfilename` is empty.
 pub fn snapshot_path(config: &Config) -> Option<PathBuf> {
     let name = setting(config, "dbfilename");
-    (!name.is_empty()).then(|| config.dir.join(name))
+    (!name.is_empty()).then(|| config.snapshot_directory().join(name))
 }
 
 /// Returns the RDB file that redis-server would write with these settings, if it exists and `SAVE` writes another.
@@ -82,7 +98,7 @@ pub fn find(config: &Config) -> Option<Found> {
     let mut directories = [&*config.dir].into_iter().chain(working_directory(config));
     directories.find_map(|directory| {
         let mut log = log_in(directory, config);
-        if let Some(path) = log.take_if(|_| setting(config, "appendonly") != "yes") {
+        if let Some(path) = log.take_if(|_| !is_appendonly(config)) {
             tracing::warn!("{} is ignored because 'appendonly' is no", path.display());
         }
         let snapshot =

@@ -213,6 +213,9 @@ parameters! {
         /// Data directory, which holds the write-ahead log (WAL) and the checkpoints. It is created if it does not
         /// exist.
         dir: std::path::PathBuf = "./data", Kind::Text, AtStart;
+        /// Start empty and keep nothing, as for tests: the data is in a temporary directory, and dir is not used. Under the
+        /// name redis-server, an empty save with appendonly no implies this, unless there is a cluster or dir has data.
+        ephemeral: bool = "no", Kind::Bool, AtStart;
         /// Import Redis' files on the first start with a new data directory. The append-only file in dir is preferred;
         /// dbfilename is loaded if there is none or if appendonly is no. With the default dir, the working directory is
         /// searched too.
@@ -223,7 +226,7 @@ parameters! {
         /// the operating system decides (os). In every mode, a crash of the process alone loses no acknowledged write.
         durability: Durability = "everysec", Kind::Keyword(Durability::WORDS), ClusterWide,
             Alias { name: "appendfsync", spellings: &[("no", "os")] };
-        /// Size of one WAL segment file. It is capped at 1/32 of the disk.
+        /// Size of one WAL segment file. It is capped at 1/32 of the disk, and at 4mb if the server is ephemeral.
         log_segment_size: u64 = "64mb", memory(MEGABYTE, GIGABYTE), AtStart;
         /// Bypass the page cache for checkpoints and the WAL where that is faster, on ext4 and XFS.
         direct_io: bool = "yes", Kind::Bool, Live;

@@ -107,13 +107,15 @@ impl EngineOptions {
     /// Returns the options that the settings ask for, unless their number of partitions is invalid.
     pub fn of(config: &Config) -> Option<EngineOptions> {
         let mut log = wal::Options::new(&config.dir);
-        log.segment_bytes =
-            u32::try_from(config.log_segment_size).unwrap_or(wal::MAX_SEGMENT_BYTES);
+        let segment_bytes = match config.ephemeral {
+            // The temporary directory may be small, or in memory.
+            true => config.log_segment_size.min(4 << 20),
+            false => config.log_segment_size,
+        };
+        log.segment_bytes = u32::try_from(segment_bytes).unwrap_or(wal::MAX_SEGMENT_BYTES);
         log.durability = log_durability(config.durability);
         // The segments that a checkpoint frees are recycled for the log up to the next checkpoint, without zero-filling.
-        let between = config
-            .checkpoint_log_size
-            .div_ceil(config.log_segment_size.max(1));
+        let between = config.checkpoint_log_size.div_ceil(segment_bytes.max(1));
         log.recycled_segments = usize::try_from(between)
             .unwrap_or(usize::MAX)
             .saturating_add(2);

@@ -66,8 +66,8 @@ pub(crate) fn choose_first_version(node: &Node) -> std::io::Result<()> {
 }
 
 /// Makes the node part of its cluster. Returns `None` if the node was removed from its cluster, or if no other node can
-/// join it: because its port for other nodes is missing or taken, and it was not told to be part of a cluster. While it
-/// waits for other nodes, it sends the reason to `report`.
+/// join it: because it is an ephemeral server or its port for other nodes is missing or taken, and it was not told to be
+/// part of a cluster. While it waits for other nodes, it sends the reason to `report`.
 pub fn start(
     node: &Arc<Node>,
     report: watch::Sender<String>,
@@ -92,6 +92,9 @@ pub fn start(
         coterie_commands::agreement::compare_with_own(node);
         let topology = Arc::new(topology);
         node.enter_cluster(Arc::new(Former { own, topology }), None);
+        return Ok(None);
+    }
+    if config.stays_alone() {
         return Ok(None);
     }
     let is_member = TopologyHandle::exists(&directory);

@@ -5,6 +5,7 @@
 //! `python/` and `node/`. `tests/run` installs Sidekiq.
 
 mod failover;
+mod fixtures;
 mod grpc;
 mod guide;
 mod libraries;

@@ -29,7 +29,7 @@ pub use table::COMMANDS;
 fn get(call: &mut Control<'_, '_>) -> CommandResult {
     let mut config = sources::in_force(call.node);
     // As in Redis, since backup scripts look for the RDB file there.
-    if let Ok(dir) = std::path::absolute(&config.dir) {
+    if let Ok(dir) = std::path::absolute(config.snapshot_directory()) {
         config.dir = dir;
     }
     // The `A` of Redis 7.0 has no arrays.
