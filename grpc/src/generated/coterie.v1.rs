@@ -503,6 +503,73 @@ pub struct Event {
     #[prost(uint64, tag = "15")]
     pub count: u64,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Command {
+    /// The name, and then the arguments.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub words: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExecuteRequest {
+    /// From 1 to 1,000 commands. Those that change the connection, such as SELECT, MULTI and SUBSCRIBE, are refused.
+    #[prost(message, repeated, tag = "1")]
+    pub commands: ::prost::alloc::vec::Vec<Command>,
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<Options>,
+    /// Executes them as between MULTI and EXEC.
+    #[prost(bool, tag = "3")]
+    pub atomic: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ExecuteResponse {
+    /// One for each command. A command that fails has an error here, and does not stop the others.
+    #[prost(message, repeated, tag = "1")]
+    pub replies: ::prost::alloc::vec::Vec<Reply>,
+}
+/// The reply of a command as in RESP3, or one of its elements.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Reply {
+    #[prost(oneof = "reply::Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    pub kind: ::core::option::Option<reply::Kind>,
+}
+/// Nested message and enum types in `Reply`.
+pub mod reply {
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        /// Always true.
+        #[prost(bool, tag = "1")]
+        Null(bool),
+        /// A string, or a status such as "OK".
+        #[prost(bytes, tag = "2")]
+        Value(::prost::bytes::Bytes),
+        #[prost(sint64, tag = "3")]
+        Integer(i64),
+        #[prost(double, tag = "4")]
+        Number(f64),
+        #[prost(bool, tag = "5")]
+        Boolean(bool),
+        /// Begins with its code, such as "WRONGTYPE".
+        #[prost(string, tag = "6")]
+        Error(::prost::alloc::string::String),
+        /// An array or a set.
+        #[prost(message, tag = "7")]
+        Array(super::Replies),
+        /// Keys and values in turn.
+        #[prost(message, tag = "8")]
+        Map(super::Replies),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Replies {
+    #[prost(message, repeated, tag = "1")]
+    pub elements: ::prost::alloc::vec::Vec<Reply>,
+}
 /// Generated client implementations.
 pub mod coterie_client {
     #![allow(
@@ -852,6 +919,31 @@ pub mod coterie_client {
             req.extensions_mut().insert(GrpcMethod::new("coterie.v1.Coterie", "Watch"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Executes any Redis commands, in their order.
+        pub async fn execute(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExecuteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExecuteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coterie.v1.Coterie/Execute",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coterie.v1.Coterie", "Execute"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -966,6 +1058,16 @@ pub mod coterie_server {
             request: tonic::Request<super::WatchRequest>,
         ) -> std::result::Result<
             tonic::Response<BoxStream<super::WatchResponse>>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Executes any Redis commands, in their order.
+        async fn execute(
+            &self,
+            request: tonic::Request<super::ExecuteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExecuteResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1567,6 +1669,49 @@ pub mod coterie_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coterie.v1.Coterie/Execute" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExecuteSvc<T: Coterie>(pub Arc<T>);
+                    impl<T: Coterie> tonic::server::UnaryService<super::ExecuteRequest>
+                    for ExecuteSvc<T> {
+                        type Response = super::ExecuteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExecuteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Coterie>::execute(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExecuteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -1,11 +1,11 @@
-//! grpcurl and a generated Python client: the examples of `docs/guides/grpc.md`, and calls over TLS.
+//! grpcurl and a generated Python client: the examples of `docs/guides/grpc.md`, calls over TLS, and a list of nodes.
 
 use std::path::Path;
 use std::process::Command;
 
 use coterie_harness::install::{from_conda, run};
 use coterie_harness::pages::{blocks, text};
-use coterie_harness::{Authority, api, repository};
+use coterie_harness::{Authority, Link, Setup, api, repository, wait_until};
 
 use super::packages::{python, python_script, run_script};
 
@@ -28,6 +28,7 @@ fn grpcurl_and_python() {
     std::fs::copy(description, directory.path().join("coterie.proto")).unwrap();
     follow_the_guide(directory.path());
     call_over_tls(directory.path());
+    survive_a_kill(directory.path());
 }
 
 /// Leaves the generated client in the directory.
@@ -92,4 +93,22 @@ fn call_over_tls(generated: &Path) {
         "coterie.v1.Coterie/Metadata",
     ]);
     assert!(output(&mut call).contains(&format!("127.0.0.1:{}", server.port())));
+}
+
+fn survive_a_kill(generated: &Path) {
+    let (mut cluster, apis) = api::cluster(Setup::new(3, Link::Loopback));
+    let addresses = Vec::from_iter(apis.iter().map(|it| format!("127.0.0.1:{}", it.port)));
+    let mut script = python_script("grpc_nodes.py");
+    script.arg(addresses.join(",")).env("PYTHONPATH", generated);
+    run_script(script.env("no_proxy", "*"), |line| {
+        let Some(id) = line.strip_prefix("kill ") else {
+            return false;
+        };
+        let node = (0..3).find(|it| cluster.node_id(*it) == id).unwrap();
+        cluster.kill(node);
+        wait_until("a leader", || {
+            cluster.client((node + 1) % 3).run("SET probe 1").is_ok()
+        });
+        true
+    });
 }

@@ -305,6 +305,19 @@ impl Caller {
         Ok(replies)
     }
 
+    /// Counts the memory of a response in place of the replies that it is made of.
+    ///
+    /// # Errors
+    /// The connection would hold too much.
+    pub(crate) fn count_response(&self, bytes: usize) -> Result<(), ApiError> {
+        *self.replies.lock() = None;
+        if bytes > SMALL_BYTES {
+            self.connection.check_memory(bytes)?;
+            *self.replies.lock() = self.connection.charge(bytes);
+        }
+        Ok(())
+    }
+
     /// Makes the checks that must refuse all commands of a request. Returns the command's flags.
     fn admit(&self, owned: &OwnedRequest, mode: Mode) -> Result<Flags, ApiError> {
         self.check_console(owned)?;
@@ -315,7 +328,9 @@ impl Caller {
         {
             let advice = match self.connection.console_user {
                 Some(_) => "Use redis-cli instead of the console",
-                None => "For a transaction, post only its commands to /multi-exec",
+                None => {
+                    "For a transaction, post only its commands to /multi-exec, or set `atomic` in gRPC"
+                }
             };
             return Err(ApiError::invalid(format!(
                 "ERR '{}' needs a connection, and the caller has none. {advice}",

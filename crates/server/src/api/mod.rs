@@ -2,6 +2,7 @@
 //!
 //! Its connections run on the workers, and each request becomes ordinary commands of its ACL user.
 
+mod address_list;
 mod body;
 mod caller;
 mod connection;

@@ -11,6 +11,7 @@ use coterie_executor::turns;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+use super::address_list::AddressLists;
 use super::{ApiError, Connection};
 
 /// Time for which the rest of a refused body is discarded.
@@ -47,6 +48,8 @@ pub struct Wire {
     connection: Arc<Connection>,
     head: Head,
     ahead: Ahead,
+    /// `None` once the client is known to send no list of addresses.
+    lists: Option<AddressLists>,
     /// Set only once a head turns out to be incomplete.
     head_deadline: Option<Pin<Box<Sleep>>>,
     linger_deadline: Option<Pin<Box<Sleep>>>,
@@ -59,6 +62,7 @@ impl Wire {
             connection,
             head: Head::First,
             ahead: Ahead::Unknown,
+            lists: Some(AddressLists::default()),
             head_deadline: None,
             linger_deadline: None,
         }
@@ -94,10 +98,7 @@ impl Wire {
         }
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
-        if Pin::new(&mut self.stream)
-            .poll_read(context, &mut buffer)?
-            .is_pending()
-        {
+        if self.poll_stream(context, &mut buffer)?.is_pending() {
             return Ok(());
         }
         match *buffer.filled() {
@@ -107,6 +108,19 @@ impl Wire {
                 Ok(())
             }
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
+    fn poll_stream(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.lists.take_if(|it| it.is_done());
+        let stream = Pin::new(&mut self.stream);
+        match &mut self.lists {
+            None => stream.poll_read(context, buffer),
+            Some(lists) => lists.poll_read(stream, context, buffer),
         }
     }
 
@@ -147,10 +161,7 @@ impl AsyncRead for Wire {
         {
             buffer.put_slice(&[byte]);
             self.ahead = Ahead::Unknown;
-        } else if Pin::new(&mut self.stream)
-            .poll_read(context, buffer)?
-            .is_pending()
-        {
+        } else if self.poll_stream(context, buffer)?.is_pending() {
             return self.poll_head_deadline(context);
         }
         self.note_read(buffer.filled().len() - before);

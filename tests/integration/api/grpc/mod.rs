@@ -3,6 +3,7 @@
 mod bad_input;
 mod cluster;
 mod cold;
+mod commands;
 mod data;
 mod indexes;
 

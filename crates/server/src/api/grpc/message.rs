@@ -8,7 +8,7 @@ use http_body_util::{BodyStream, StreamBody};
 use hyper::HeaderMap;
 use hyper::body::Incoming;
 use hyper::header::{HeaderName, HeaderValue};
-use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 use tonic::body::Body;
 
 use crate::api::{ApiError, Connection, ErrorKind, Request, body};
@@ -19,6 +19,10 @@ static ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encodi
 const PREFIX: usize = 5;
 /// Most fields of a request, counting each element of a repeated one. The largest batch fits.
 const FIELDS_MAX: usize = 1024;
+/// Most words in all commands of a request.
+const WORDS_MAX: usize = 1_000_000;
+/// The number of the field `ExecuteRequest.commands`.
+const COMMANDS: u32 = 1;
 
 pub fn announce_encodings(headers: &mut HeaderMap) {
     headers.insert(
@@ -93,15 +97,43 @@ fn check_fields(mut message: &[u8]) -> Result<(), ApiError> {
         if message.is_empty() {
             return Ok(());
         }
-        decode_key(&mut message)
-            .and_then(|(tag, wire_type)| {
-                skip_field(wire_type, tag, &mut message, DecodeContext::default())
-            })
-            .map_err(|error| ApiError::invalid(format!("The message is malformed: {error}.")))?;
+        take_field(&mut message)?;
     }
     Err(ApiError::invalid(
-        "The message has too many fields. Send at most 1000 writes or arguments.",
+        "The message has too many fields. Send at most 1000 writes, commands or arguments.",
     ))
+}
+
+/// The same for the words of an `ExecuteRequest`, as [`read`] has returned it.
+pub fn check_words(prefixed: &[u8]) -> Result<(), ApiError> {
+    let (mut message, mut words) = (&prefixed[PREFIX..], 0);
+    while !message.is_empty() {
+        let (COMMANDS, mut command) = take_field(&mut message)? else {
+            continue;
+        };
+        decode_varint(&mut command).map_err(malformed)?;
+        while !command.is_empty() {
+            take_field(&mut command)?;
+            words += 1;
+            if words > WORDS_MAX {
+                let message = format!("The commands have more than {WORDS_MAX} words.");
+                return Err(ApiError::invalid(message));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Takes the first field off a message. Returns its number, and its value with the length if it has one.
+fn take_field<'m>(message: &mut &'m [u8]) -> Result<(u32, &'m [u8]), ApiError> {
+    let (tag, wire_type) = decode_key(message).map_err(malformed)?;
+    let value = *message;
+    skip_field(wire_type, tag, message, DecodeContext::default()).map_err(malformed)?;
+    Ok((tag, &value[..value.len() - message.len()]))
+}
+
+fn malformed(error: prost::DecodeError) -> ApiError {
+    ApiError::invalid(format!("The message is malformed: {error}."))
 }
 
 /// Ends the messages of a call after `api-request-timeout-ms`, or when the node stops.

@@ -1,5 +1,6 @@
 //! gRPC: hands a call to its service, within the caller's deadline.
 
+mod commands;
 mod deadline;
 mod health;
 mod indexes;
@@ -97,6 +98,9 @@ async fn data(
     connection.node.await_users().await;
     let caller = Caller::authenticate(connection, &head.headers, &head.uri)?;
     let message = message::read(connection, &mut head.headers, &mut body).await?;
+    if head.uri.path().ends_with("/Execute") {
+        message::check_words(&message)?;
+    }
     // tonic works on a copy.
     let _charge = connection.charge(message.len());
     let mut server = CoterieServer::new(service::Service(caller.clone()))

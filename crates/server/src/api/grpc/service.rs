@@ -5,8 +5,8 @@ use coterie_grpc::{self as pb, message};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-use super::indexes;
 use super::requests::{self, condition, configured, target};
+use super::{commands, indexes};
 use crate::api::Caller;
 use crate::api::operations::{self, Compute, Etag, Item, KeyWrite, Outcome, Stored};
 
@@ -175,6 +175,15 @@ impl Coterie for Service {
     ) -> Answer<BoxStream<pb::WatchResponse>> {
         let messages = super::watch::begin(self.0.clone(), request.into_inner()).await?;
         Ok(Response::new(messages))
+    }
+
+    async fn execute(&self, request: Request<pb::ExecuteRequest>) -> Answer<pb::ExecuteResponse> {
+        let request = request.into_inner();
+        let caller = configured(&self.0, request.options.as_ref())?;
+        let replies = commands::execute(&caller, request.commands, request.atomic).await?;
+        Ok(Response::new(message!(pb::ExecuteResponse {
+            replies: replies
+        })))
     }
 
     async fn metadata(&self, _: Request<pb::MetadataRequest>) -> Answer<pb::MetadataResponse> {
