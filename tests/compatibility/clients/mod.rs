@@ -6,6 +6,7 @@
 
 mod failover;
 mod fixtures;
+mod glide;
 mod grpc;
 mod guide;
 mod libraries;
