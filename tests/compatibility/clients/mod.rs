@@ -5,6 +5,8 @@
 //! `python/` and `node/`. `tests/run` installs Sidekiq.
 
 mod failover;
+mod fixtures;
+mod glide;
 mod grpc;
 mod guide;
 mod libraries;
