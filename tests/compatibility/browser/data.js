@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { checkLook, have, MARKUP, password, picture, sees, server, tabTo, visit, whileRunning } from "./console.js";
 
 const MANY = 20_000;
-const [CHANGED, EXISTS] = ["Another client has changed", "exists already"];
+const [CHANGED, EXISTS, GONE] = ["Another client has changed", "exists already", "This key has expired or was deleted"];
 const BINARY = Buffer.from([0xff, 0x00, 0x0d, 0x3a, 0xfe]);
 const ODD_NAME = `\ufeffa.b['"\\]*\n`;
 const BIG_INTEGER = "9007199254740993";
@@ -57,6 +57,17 @@ async function confirm(page, name, answer = "Delete") {
   await settled(page);
 }
 
+/** Lets the node execute the next request with a command, and drops the reply. */
+async function loseReply(page, command) {
+  await page.route("**/api/commands", async function lose(route) {
+    const commands = route.request().postDataJSON().commands.map((words) => words.map((it) => Buffer.from(it, "base64")));
+    if (!commands.flat().some((it) => String(it) === command)) return route.fallback();
+    await server(...commands);
+    await route.abort();
+    await page.unroute("**/api/commands", lose);
+  });
+}
+
 async function enter(page, label, text) {
   await input(page, label).fill(text);
   await page.keyboard.press("Enter");
@@ -76,6 +87,7 @@ async function keysAndStrings(page) {
   await save(page, "Edit", { Value: "mine" });
   await sees(page, "button:focus", "Edit");
   await save(page, "Rename", { "New name": `user:${MARKUP}` }, { refusal: EXISTS });
+  await save(page, "Rename", { "New name": "" }, { refusal: "The key needs a name." });
   await save(page, "Rename", { "New name": "user:2" });
   await sees(page, "#value", /user:2.*expires in 30 days.*mine/);
   await save(page, "Expiry", { Unit: "never" });
@@ -153,6 +165,54 @@ async function hashesAndLists(page) {
   await sees(page, "#value tbody", /0first.*1a.*2B.*3last/);
 }
 
+async function lostReplies(page) {
+  const dialog = page.locator("dialog.editor");
+  async function saveInVain(key, text, name, command) {
+    await show(page, key, text);
+    await press(page, name);
+    await input(dialog, "Value").fill("once");
+    await loseReply(page, command);
+    await click(dialog, "Save");
+    await sees(dialog, "[role=alert]", "may still have taken effect");
+    await click(dialog, "Save");
+    await sees(page, "dialog h2", "Your earlier save may have taken effect. Save again?");
+  }
+  await server("RPUSH lost:list a", "HSET lost:hash field a");
+  await saveInVain("lost:list", "1 element", "Append", "RPUSHX");
+  await click(page.locator("dialog:not(.editor)"), "Cancel");
+  await click(dialog, "Cancel");
+  await sees(page, "#value", /2 elements.*0a.*1once/);
+  await loseReply(page, "LREM");
+  await confirm(page, "Delete 1");
+  await sees(page, "#value [role=alert]", "may still have taken effect");
+  await saveInVain("lost:hash", "1 field", "Edit field", "HSETEX");
+  await click(page, "Save again");
+  await sees(dialog, "[role=alert]", "perhaps by your earlier save");
+  await click(dialog, "Cancel");
+  await sees(page, "#value tr", "fieldonce");
+}
+
+/** Most of these commands would create the key again, with the new element alone and no expiry. */
+async function expiredKeys(page) {
+  for (const [creation, name, values] of [
+    ["HSET brief a 1", "Add field", { Field: "b" }],
+    ["RPUSH brief a", "Append", {}],
+    ["SADD brief a", "Add member", { Member: "b" }],
+    ["ZADD brief 1 a", "Add member", { Member: "b" }],
+    ["ARSET brief 5 a", "Add element", {}],
+    ["TS.ADD brief 1 1", "Add sample", { Value: "2" }],
+    ["VADD brief VALUES 2 1 0 a", "Add element", { Element: "b", Vector: "0 1" }],
+    ["CF.ADD brief a", "Add item", { Item: "b" }],
+    ["FT.SUGADD brief a 1", "Add suggestion", { Suggestion: "b" }],
+  ]) {
+    await server(creation);
+    await (name === "Add field" ? show(page, "brief", name) : press(page, "Refresh"));
+    await save(page, name, values, { meanwhile: "PEXPIREAT brief 1", refusal: GONE });
+    await holds("EXISTS brief", /:0/);
+    await sees(page, "#value", "This key does not exist.");
+  }
+}
+
 async function setsAndArrays(page) {
   await server("SADD set a", "EXPIRE set 9999", "ZADD scores 0.1 a inf b", `ARSET array ${BIG_INTEGER} far`);
   await show(page, "set", "1 member");
@@ -162,6 +222,8 @@ async function setsAndArrays(page) {
   await show(page, "scores", "2 members");
   await save(page, "Add member", { Member: "a" }, { refusal: EXISTS });
   await save(page, "Edit a", { Score: "1" }, { meanwhile: "ZINCRBY scores 0.2 a", refusal: CHANGED });
+  await save(page, "Edit a", { Score: "1,5" }, { refusal: "Score must be a number" });
+  await save(page, "Edit a", { Score: "1e999" }, { refusal: /not a valid float$/ });
   await save(page, "Edit a", { Score: "7" });
   await save(page, "Edit b", { Score: "5" });
   await sees(page, "#value tbody", /0b5.*1a7/);
@@ -201,6 +263,7 @@ async function documents(page) {
   await holds("TTL cart", /^:[1-9]/);
   await save(page, /^Edit .*a\.b/, { JSON: "2" });
   assert.ok((await server("JSON.GET cart")).includes(`${JSON.stringify(ODD_NAME)}:2`));
+  await save(page, 'Edit $["id"]', { JSON: "new title" }, { refusal: "This is not valid JSON. Texts and names need double quotes" });
   await save(page, "Add $", { Name: "id", JSON: "1" }, { refusal: EXISTS });
   await press(page, '$["lines"]');
   await press(page, '$["lines"][0]');
@@ -250,6 +313,7 @@ async function seriesAndVectors(page) {
   await save(page, "Add element", { Element: "north", Vector: "[0, 1]" });
   await save(page, "Add element", { Element: "north", Vector: "1 1" }, { refusal: EXISTS });
   await save(page, "Edit north", { Attributes: '{"cold":true}' });
+  await save(page, "Edit north", { Attributes: "cold" }, { refusal: "This is not valid JSON" });
   await holds("VGETATTR vectors north", /cold/);
   await press(page, "Similar to north");
   await sees(page, "dialog tr", `${MARKUP}0.5000`);
@@ -399,5 +463,6 @@ async function failover(page) {
 await visit(async (open) => {
   const page = await open("data");
   const types = [keysAndStrings, jsonInStrings, hashesAndLists, setsAndArrays, streams, documents, largeElements, seriesAndVectors];
-  for (const step of [...types, sketches, suggestions, restrictions, largeData, liveChanges, failover]) await step(page, open);
+  const mishaps = [lostReplies, expiredKeys, restrictions];
+  for (const step of [...types, sketches, suggestions, ...mishaps, largeData, liveChanges, failover]) await step(page, open);
 });

@@ -1,14 +1,15 @@
 // Sends a request to the HTTP API by way of `/api/try`, and writes the same request as a line for curl.
 
 import { fromBinary } from "./bytes.js";
-import { post, session } from "./requests.js";
+import { post, session, writing } from "./requests.js";
 
 /** @typedef {{method: string, target: string, headers: Record<string, string>, body?: string}} ApiRequest */
 
 /** @param {ApiRequest} request */
 export async function tryRequest(request) {
+  const send = () => post("try", request);
   /** @type {{response: string, isComplete: boolean}} */
-  const { response, isComplete } = await (await post("try", request)).json();
+  const { response, isComplete } = await (await (request.method === "GET" ? send() : writing(send))).json();
   const [head, body = ""] = atob(response).split(/\r\n\r\n(.*)/s);
   const [first, ...headers] = head.split("\r\n");
   return { status: first.replace(/^\S+ /, ""), headers, body: fromBinary(body), isComplete };

@@ -6,7 +6,7 @@ import { help, loadSpecs, specOf } from "./command-table.js";
 import { lineOf, split, upperCase } from "./command-words.js";
 import { byId, confirmed } from "./elements.js";
 import { replyText } from "./reply-text.js";
-import { mayEdit, pipeline, Refusal, runOnNodes, session, transaction } from "./requests.js";
+import { mayEdit, pipeline, runOnNodes, session, transaction, writing } from "./requests.js";
 
 /** @typedef {{text: string, tone?: "bad" | "quiet", milliseconds?: number}} Outcome */
 
@@ -45,9 +45,7 @@ async function isWanted(name, commands) {
  */
 async function timed(send) {
   const start = performance.now();
-  const reply = await send().catch((error) => {
-    throw error instanceof Refusal ? error : new Error("No reply arrived from this node. A write may still have taken effect.");
-  });
+  const reply = await writing(send);
   return { milliseconds: performance.now() - start, text: replyText(reply), tone: reply.isError ? "bad" : undefined };
 }
 

@@ -1,10 +1,10 @@
 // Hashes, lists, sets, sorted sets and arrays: the commands that read and change their rows.
 
 import { bytesOf, shown, toBinary } from "./bytes.js";
-import { bytesInput, checkEditable, edit, editExpiry, plainInput, valueInput } from "./data-editor.js";
+import { bytesInput, checkEditable, edit, editExpiry, integerInput, numberInput, valueInput } from "./data-editor.js";
 import { rowParts } from "./data-rows.js";
 import { showButton } from "./data-strings.js";
-import { EXISTS, write, writeIf } from "./data-writes.js";
+import { addTo, checkDone, EXISTS, GONE, write, writeIf } from "./data-writes.js";
 import { pipeline, run } from "./requests.js";
 import { period } from "./units.js";
 
@@ -20,6 +20,9 @@ const LAST_ARRAY_INDEX = 2n ** 64n - 2n;
  * @returns {Type}
  */
 const collection = (type) => ({ ...type, view: (subject) => rowParts(subject, type) });
+
+/** @param {import("./requests.js").Command} command which replies 0 if the element exists */
+const addNew = async (command) => checkDone(await addTo(command), EXISTS);
 
 /**
  * Returns the next names that match, in a bounded number of steps. A name without wildcards is looked up instead.
@@ -80,7 +83,7 @@ export const HASH = collection({
   search: ["Field or pattern", "*"],
   inputs: () => [bytesInput("Field"), valueInput()],
   create: (key, name, value) => ["HSET", key, name, value],
-  add: { "Add field": (key, name, value) => write(["HSETNX", key, name, value], EXISTS) },
+  add: { "Add field": (key, name, value) => addNew(["HSETNX", key, name, value]) },
   async read(key, page) {
     const { names, next } = await scan(["HEXISTS", "HSCAN", "NOVALUES"], key, page);
     if (names.length === 0) return { rows: [], next };
@@ -119,7 +122,7 @@ export const LIST = collection({
   search: ["From index", "0"],
   inputs: () => [valueInput()],
   create: (key, value) => ["RPUSH", key, value],
-  add: { Prepend: (key, value) => write(["LPUSHX", key, value]), Append: (key, value) => write(["RPUSHX", key, value]) },
+  add: { Prepend: (key, value) => write(["LPUSHX", key, value], GONE), Append: (key, value) => write(["RPUSHX", key, value], GONE) },
   async read(key, page) {
     const { first, items, next } = await range(["LLEN", "LRANGE"], key, page);
     // Lists remove only by value, so the element first gets one that no other has.
@@ -138,11 +141,11 @@ export const ARRAY = collection({
   length: ["ARCOUNT", "element"],
   columns: { Index: "index", Value: "data" },
   search: ["From index", "0"],
-  inputs: () => [plainInput("Index", "0"), valueInput()],
+  inputs: () => [integerInput("Index", "0"), valueInput()],
   create: (key, index, value) => ["ARSET", key, index, value],
   add: {
     "Add element": (key, index, value) =>
-      writeIf({ read: ["ARGET", key, index], expected: null, otherwise: EXISTS }, ["ARSET", key, index, value]),
+      addTo(["ARSET", key, index, value], { read: ["ARGET", key, index], expected: null, otherwise: EXISTS }),
   },
   async read(key, { search, at = search, count }) {
     const { items } = await run("ARSCAN", key, at, LAST_ARRAY_INDEX, "LIMIT", count);
@@ -174,7 +177,7 @@ export const SET = collection({
   search: ["Member or pattern", "*"],
   inputs: () => [bytesInput("Member")],
   create: (key, member) => ["SADD", key, member],
-  add: { "Add member": (key, member) => write(["SADD", key, member], EXISTS) },
+  add: { "Add member": (key, member) => addNew(["SADD", key, member]) },
   async read(key, page) {
     const { names, next } = await scan(["SISMEMBER", "SSCAN"], key, page);
     const rows = names.map((name) => {
@@ -193,16 +196,16 @@ export const SORTED_SET = collection({
   search: ["From member", ""],
   // A member may be a number too.
   start: "From rank",
-  inputs: () => [bytesInput("Member"), plainInput("Score", "0")],
+  inputs: () => [bytesInput("Member"), numberInput("Score", "0")],
   create: (key, member, score) => ["ZADD", key, score, member],
-  add: { "Add member": (key, member, score) => write(["ZADD", key, "NX", score, member], EXISTS) },
+  add: { "Add member": (key, member, score) => addNew(["ZADD", key, "NX", score, member]) },
   async read(key, page) {
     const rank = page.at !== undefined || page.search === "" ? undefined : await run("ZRANK", key, page.search);
     if (rank?.isNull) return { rows: [] };
     const { first, items, next } = await range(["ZCARD", "ZRANGE", "WITHSCORES"], key, { ...page, at: rank?.text ?? page.at ?? 0 });
     const rows = items.map(({ items: [{ bytes: name }, { text: score }] }, offset) => {
       const change = () =>
-        edit(`Edit ${shown(name, 60)}`, [plainInput("Score", score)], (it) =>
+        edit(`Edit ${shown(name, 60)}`, [numberInput("Score", score)], (it) =>
           writeIf({ read: ["ZSCORE", key, name], expected: score }, ["ZADD", key, it, name]),
         );
       const cells = [String(first + offset), name, score];

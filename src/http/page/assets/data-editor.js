@@ -1,13 +1,17 @@
 // The dialog in which data is entered. No byte is lost between the server and its inputs.
 
-import { bytesOf, decoded, hex, isText, shown } from "./bytes.js";
-import { button, element, field, form, select, textArea, textInput } from "./elements.js";
+import { bytesOf, decoded, hex, isText, shown, toBinary } from "./bytes.js";
+import { Conflict } from "./data-writes.js";
+import { button, confirmed, element, field, form, select, textArea, textInput } from "./elements.js";
+import { UnknownOutcome, writing } from "./requests.js";
 import { size, TIME_UNITS } from "./units.js";
 
 /** @typedef {{element: HTMLElement, read: () => Uint8Array}} Input */
 
 /** A request must hold both the old and the new value. */
 export const EDITED_BYTES_MAX = 1_000_000;
+
+const MAYBE_SAVED = "This has changed meanwhile, perhaps by your earlier save. Cancel to see it.";
 
 /** @param {number} length */
 export function checkEditable(length) {
@@ -63,6 +67,57 @@ export function plainInput(label, text = "", rows = 1) {
 }
 
 /**
+ * Returns an input that refuses some values, since the server's error would not say which input is wrong, or why.
+ * @param {Input} input
+ * @param {(bytes: Uint8Array) => boolean} isValid
+ * @param {string} complaint
+ * @returns {Input}
+ */
+function validated(input, isValid, complaint) {
+  function read() {
+    const bytes = input.read();
+    if (!isValid(bytes)) throw new Error(complaint);
+    return bytes;
+  }
+  return { ...input, read };
+}
+
+/**
+ * @param {string} label
+ * @param {Uint8Array} [key]
+ */
+export const keyInput = (label, key) => validated(bytesInput(label, key), (it) => it.length > 0, "The key needs a name.");
+
+/** @param {string} label */
+export function numberInput(label, text = "", allowsNaN = false) {
+  const number = /^[+-]?((\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?|inf(inity)?)$/i;
+  const isValid = (/** @type {string} */ it) => number.test(it) || (allowsNaN && it.toLowerCase() === "nan");
+  return validated(plainInput(label, text), (it) => isValid(toBinary(it)), `${label} must be a number, such as 3 or -1.5.`);
+}
+
+/** @param {string} label */
+export const integerInput = (label, text = "") =>
+  validated(plainInput(label, text), (it) => /^\d+$/.test(toBinary(it)), `${label} must be a whole number, such as 0 or 25.`);
+
+/** @param {Uint8Array} bytes */
+function isJson(bytes) {
+  try {
+    JSON.parse(decoded(bytes) ?? "");
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** @param {Input} input */
+export const asJsonInput = (input, mayBeEmpty = false) =>
+  validated(
+    input,
+    (it) => isJson(it) || (mayBeEmpty && it.length === 0),
+    'This is not valid JSON. Texts and names need double quotes, as in "tea" or {"count": 2}.',
+  );
+
+/**
  * Shows a dialog until it is closed.
  * @param {string} title
  * @param {(close: () => void) => import("./elements.js").Content[]} content
@@ -93,14 +148,17 @@ export function showParts(title, parts) {
  */
 export async function showForm(title, fields, save) {
   let isSaved = Promise.resolve(false);
+  let isInDoubt = false;
   await showDialog(title, (close) => {
     async function submit() {
+      if (isInDoubt && !(await confirmed("Your earlier save may have taken effect. Save again?", "Save again"))) return;
       try {
-        await (isSaved = save().then(() => true));
+        await (isSaved = writing(save).then(() => true));
         close();
       } catch (error) {
         isSaved = Promise.resolve(false);
-        throw error;
+        isInDoubt ||= error instanceof UnknownOutcome;
+        throw isInDoubt && error instanceof Conflict ? new Error(MAYBE_SAVED) : error;
       }
     }
     return [form("Save", submit, element("div", "stack", ...fields), button("Cancel", close))];

@@ -1,7 +1,7 @@
 // Changes parts of JSON documents. An index may be another element's by then, so the element around the part is compared.
 
 import { bytesOf, decoded, shown } from "./bytes.js";
-import { checkEditable, edit, EDITED_BYTES_MAX, plainInput } from "./data-editor.js";
+import { asJsonInput, checkEditable, edit, EDITED_BYTES_MAX, plainInput } from "./data-editor.js";
 import { changeButton, CHANGED, checkDone, deleteButton, digestOf, EXISTS, writeIf } from "./data-writes.js";
 import { element } from "./elements.js";
 import { mayEdit, pipeline, run } from "./requests.js";
@@ -33,7 +33,7 @@ function indented(json) {
  */
 export const child = (parent, name) => ({ parent, name, path: `${parent.path}[${JSON.stringify(name)}]` });
 
-export const jsonInput = (text = "") => plainInput("JSON", text, 12);
+export const jsonInput = (text = "") => asJsonInput(plainInput("JSON", text, 12));
 
 /**
  * Returns the outermost array element that is or contains a value.

@@ -2,10 +2,10 @@
 
 import { shown } from "./bytes.js";
 import { Chart } from "./chart.js";
-import { edit, plainInput } from "./data-editor.js";
+import { edit, integerInput, numberInput, plainInput } from "./data-editor.js";
 import { part } from "./data-pages.js";
 import { rowParts } from "./data-rows.js";
-import { writeIf } from "./data-writes.js";
+import { addTo, writeIf } from "./data-writes.js";
 import { facts, field, note, select } from "./elements.js";
 import { run } from "./requests.js";
 import { counted, period, TIME_UNITS } from "./units.js";
@@ -60,14 +60,14 @@ const SAMPLES = {
   noun: "sample",
   columns: { Timestamp: "index", Time: "", Value: "number" },
   search: ["Back from timestamp", "+"],
-  inputs: () => [plainInput("Timestamp (* for now)", "*"), plainInput("Value")],
-  add: { "Add sample": (key, time, value) => run("TS.ADD", key, time, value, "ON_DUPLICATE", "BLOCK") },
+  inputs: () => [plainInput("Timestamp (* for now)", "*"), numberInput("Value", "", true)],
+  add: { "Add sample": (key, time, value) => addTo(["TS.ADD", key, time, value, "ON_DUPLICATE", "BLOCK"]) },
   async read(key, { search, at = search, count }) {
     const { items } = await run("TS.REVRANGE", key, "-", at, "COUNT", count + 1);
     const rows = items.map(({ items: [{ text: time }, { text: value }] }) => {
       const unchanged = { read: ["TS.RANGE", key, time, time], expected: value };
       const save = (/** @type {Uint8Array} */ it) => writeIf(unchanged, ["TS.ADD", key, time, it, "ON_DUPLICATE", "LAST"]);
-      const change = () => edit(`Edit sample ${time}`, [plainInput("Value", value)], save);
+      const change = () => edit(`Edit sample ${time}`, [numberInput("Value", value, true)], save);
       const cells = [time, new Date(Number(time)).toLocaleString(), value];
       return { name: time, cells, changes: { Edit: change }, remove: () => run("TS.DEL", key, time, time) };
     });
@@ -78,7 +78,7 @@ const SAMPLES = {
 /** @type {import("./data-types.js").Type} */
 export const SERIES = {
   name: "time series",
-  inputs: () => [plainInput("Retention in ms (0 for no limit)", "0")],
+  inputs: () => [integerInput("Retention in ms (0 for no limit)", "0")],
   create: (key, retention) => ["TS.CREATE", key, "RETENTION", retention],
   onlyCreates: true,
   view(subject) {

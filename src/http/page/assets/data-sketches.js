@@ -1,9 +1,9 @@
 // The five sketches, which can't list what was added: their parameters, and forms to query them and add to them.
 
-import { bytesInput, edit, plainInput } from "./data-editor.js";
+import { bytesInput, edit, numberInput } from "./data-editor.js";
 import { part, sliced, toolbar } from "./data-pages.js";
 import { cell } from "./data-strings.js";
-import { changeButton } from "./data-writes.js";
+import { addTo, changeButton } from "./data-writes.js";
 import { element, facts, form, table } from "./elements.js";
 import { run } from "./requests.js";
 import { counted, percent } from "./units.js";
@@ -58,7 +58,7 @@ function view(subject, { create, noun = "Item", add, query, answer, content }) {
     asked = input.read();
     result.load();
   }
-  const adding = () => edit(title, [bytesInput(noun)], async (item) => only(await run(...add(key, item))));
+  const adding = () => edit(title, [bytesInput(noun)], async (item) => only(await addTo(add(key, item))));
   const controls = toolbar(form("Query", ask, input.element), changeButton(subject, title, adding));
   return [info, controls, result, ...(content ? [content(key)] : [])];
 }
@@ -69,7 +69,7 @@ function view(subject, { create, noun = "Item", add, query, answer, content }) {
  */
 const sketch = (it) => ({
   name: it.name,
-  inputs: () => Object.entries(it.parameters).map(([label, value]) => plainInput(label, value)),
+  inputs: () => Object.entries(it.parameters).map(([label, value]) => numberInput(label, value)),
   create: (key, ...values) => [it.create, key, ...(it.option ? [it.option] : []), ...values],
   onlyCreates: true,
   view: (subject) => view(subject, it),
@@ -80,7 +80,7 @@ export const SKETCHES = {
     name: "Bloom",
     create: "BF.RESERVE",
     parameters: { "Error rate": "0.01", Capacity: "10000" },
-    add: (key, item) => ["BF.INSERT", key, "NOCREATE", "ITEMS", item],
+    add: (key, item) => ["BF.ADD", key, item],
     query: "BF.EXISTS",
     answer: presence,
   }),

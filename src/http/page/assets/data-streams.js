@@ -5,7 +5,7 @@ import { bytesInput, edit, plainInput, showForm, showParts } from "./data-editor
 import { paged, sliced, toolbar } from "./data-pages.js";
 import { rowParts, rowTable } from "./data-rows.js";
 import { cell } from "./data-strings.js";
-import { changeButton, write } from "./data-writes.js";
+import { changeButton, GONE, write } from "./data-writes.js";
 import { button, element, facts, note, table } from "./elements.js";
 import { run } from "./requests.js";
 import { counted, period } from "./units.js";
@@ -41,7 +41,7 @@ function addEntry(key) {
   extend();
   return showForm("Add entry", [id.element, list, toolbar(button("Another field", extend)).element], () => {
     const filled = pairs.map((pair) => pair.map((it) => it.read())).filter((pair) => pair.some((it) => it.length > 0));
-    return write(["XADD", key, "NOMKSTREAM", id.read(), ...filled.flat()]);
+    return write(["XADD", key, "NOMKSTREAM", id.read(), ...filled.flat()], GONE);
   });
 }
 

@@ -1,7 +1,7 @@
 // The types of values: their names, their views, and how a key of each is created.
 
 import { ARRAY, HASH, LIST, SET, SORTED_SET } from "./data-collections.js";
-import { bytesInput, showForm } from "./data-editor.js";
+import { keyInput, showForm } from "./data-editor.js";
 import { DOCUMENT } from "./data-json.js";
 import { SERIES } from "./data-series.js";
 import { SKETCHES } from "./data-sketches.js";
@@ -46,7 +46,7 @@ export const typeOptions = () => Object.entries(TYPES).map(([type, { name }]) =>
 
 /** @param {(key: Uint8Array) => void} choose */
 export async function createKey(choose) {
-  const [name, type] = [bytesInput("Key"), select(typeOptions())];
+  const [name, type] = [keyInput("Key"), select(typeOptions())];
   let inputs = TYPES[type.value].inputs();
   const rest = element("div", "stack", ...inputs.map((it) => it.element));
   type.addEventListener("change", () => {
@@ -55,7 +55,6 @@ export async function createKey(choose) {
   });
   function save() {
     const [key, { create, onlyCreates }] = [name.read(), TYPES[type.value]];
-    if (key.length === 0) throw new Error("The key needs a name.");
     const command = create(key, ...inputs.map((it) => it.read()));
     return onlyCreates ? write(command, EXISTS) : writeIf({ read: ["EXISTS", key], expected: 0, otherwise: EXISTS }, command);
   }

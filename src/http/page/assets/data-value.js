@@ -1,13 +1,13 @@
 // One key: its name, type, size and expiry, what can be done with any key, and the view of its type.
 
 import { shown } from "./bytes.js";
-import { bytesInput, edit, editExpiry } from "./data-editor.js";
+import { edit, editExpiry, keyInput } from "./data-editor.js";
 import { part, refill } from "./data-pages.js";
 import { typeName, TYPES } from "./data-types.js";
 import { changeButton, EXISTS, write } from "./data-writes.js";
 import { button, confirmed, element, note } from "./elements.js";
 import { describing } from "./keys.js";
-import { pipeline, run } from "./requests.js";
+import { pipeline, run, writing } from "./requests.js";
 import { counted, period, size } from "./units.js";
 
 /**
@@ -32,11 +32,11 @@ async function summary(key, [type, memory, ttl]) {
 function actions(subject, choose) {
   const { key } = subject;
   async function rename() {
-    const name = bytesInput("New name", key);
+    const name = keyInput("New name", key);
     if (await edit("Rename key", [name], (it) => write(["RENAMENX", key, it], EXISTS))) choose(name.read());
   }
   const expire = () => editExpiry(key, (ms) => (ms === null ? run("PERSIST", key) : write(["PEXPIRE", key, ms])));
-  const remove = async () => (await confirmed("Delete this key?", "Delete", shown(key))) && run("UNLINK", key);
+  const remove = async () => (await confirmed("Delete this key?", "Delete", shown(key))) && writing(() => run("UNLINK", key));
   return Object.entries({ Rename: rename, Expiry: expire, Delete: remove }).map((it) => changeButton(subject, ...it));
 }
 

@@ -1,11 +1,11 @@
 // Vector sets: their elements with attributes, and for each its vector and the most similar others.
 
 import { bytesOf, decoded, fromBinary, shown, toBinary } from "./bytes.js";
-import { bytesInput, edit, plainInput, showParts } from "./data-editor.js";
+import { asJsonInput, bytesInput, edit, plainInput, showParts } from "./data-editor.js";
 import { part } from "./data-pages.js";
 import { rowParts } from "./data-rows.js";
 import { cell } from "./data-strings.js";
-import { checkDone, EXISTS, writeIf } from "./data-writes.js";
+import { addTo, checkDone, EXISTS, writeIf } from "./data-writes.js";
 import { button, facts, table } from "./elements.js";
 import { pipeline, run } from "./requests.js";
 
@@ -34,7 +34,7 @@ async function addElement(key, name, numbers) {
   const text = (/** @type {string} */ it) => info.get(it)?.text ?? "";
   const reduction = Number(text("projection-input-dim")) > 0 ? ["REDUCE", text("vector-dim")] : [];
   const command = ["VADD", key, ...reduction, ...vector(numbers), name, QUANTIZATIONS[text("quant-type")], "M", text("hnsw-m")];
-  await writeIf({ read: ["VEMB", key, name], expected: null, otherwise: EXISTS }, command);
+  await addTo(command, { read: ["VEMB", key, name], expected: null, otherwise: EXISTS });
 }
 
 /**
@@ -62,13 +62,9 @@ function showSimilar(key, name) {
  */
 function elementRow(key, name, { bytes, isNull }) {
   const unchanged = { read: ["VGETATTR", key, name], expected: isNull ? null : bytes };
-  /** @param {Uint8Array} json */
-  async function save(json) {
-    // The server takes any text, and filters then skip the element.
-    if (json.length > 0) JSON.parse(decoded(json) ?? "");
-    checkDone(await writeIf(unchanged, ["VSETATTR", key, name, json]));
-  }
-  const change = () => edit(`Edit ${shown(name, 60)}`, [bytesInput("Attributes", bytes, 8)], save);
+  const save = async (/** @type {Uint8Array} */ json) => checkDone(await writeIf(unchanged, ["VSETATTR", key, name, json]));
+  // The server takes any text, and filters then skip the element.
+  const change = () => edit(`Edit ${shown(name, 60)}`, [asJsonInput(bytesInput("Attributes", bytes, 8), true)], save);
   const similar = button("Similar", () => showSimilar(key, name), "plain");
   similar.ariaLabel = `Similar to ${shown(name, 200)}`;
   return { name, cells: [name, bytes, similar], changes: { Edit: change }, remove: () => run("VREM", key, name) };

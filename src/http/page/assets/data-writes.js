@@ -2,7 +2,7 @@
 
 import { shown } from "./bytes.js";
 import { button, confirmed, inOneDatabase } from "./elements.js";
-import { mayEdit, pipeline, run } from "./requests.js";
+import { mayEdit, pipeline, run, writing } from "./requests.js";
 
 /**
  * @typedef {import("./requests.js").Command} Command
@@ -16,6 +16,10 @@ import { mayEdit, pipeline, run } from "./requests.js";
 
 export const CHANGED = "Another client has changed or removed this meanwhile. Nothing was written.";
 export const EXISTS = "This exists already. Nothing was written.";
+export const GONE = "This key has expired or was deleted meanwhile. Nothing was written.";
+
+/** A write was not made, since the data is not as the user has seen it. */
+export class Conflict extends Error {}
 
 /** `WATCH` would need a connection that outlasts a request. The permissions come first, so that no write is half done. */
 const COMPARE_AND_WRITE = `
@@ -52,7 +56,7 @@ export const digestOf = (read) =>
 export function checkDone(reply, otherwise = CHANGED) {
   const { kind, text } = (reply.kind === "*" ? reply.items[0] : reply)?.checked() ?? reply;
   // Null, no match of a path, zero, false, and the reply for a missing field of a hash.
-  if (["_", "*", ":0", "#f", ":-2"].includes(kind + text)) throw new Error(otherwise);
+  if (["_", "*", ":0", "#f", ":-2"].includes(kind + text)) throw new Conflict(otherwise);
 }
 
 /**
@@ -74,9 +78,19 @@ export async function writeIf(conditions, ...commands) {
   if (reply.isError && /^NOPERM.*'eval'/.test(reply.text)) {
     throw new Error(`${reply.text}. The console needs it to protect the changes of other clients.`);
   }
-  if (reply.checked().kind !== "*") throw new Error(all[reply.number - 1].otherwise ?? CHANGED);
+  // The user has written no script.
+  if (reply.isError) throw new Error(reply.text.replace(/ script: \w+, on @user_script:\d+\.$/, ""));
+  if (reply.kind !== "*") throw new Conflict(all[reply.number - 1].otherwise ?? CHANGED);
   return reply.items[0];
 }
+
+/**
+ * Runs a command that would create its key anew, without the other elements and the expiry, only if that still exists.
+ * @param {Command} command
+ * @param {Condition[]} conditions
+ */
+export const addTo = (command, ...conditions) =>
+  writeIf([{ read: ["EXISTS", command[1]], expected: 1, otherwise: GONE }, ...conditions], command);
 
 /**
  * Returns a button that changes the key and then shows it again, or nothing if the console is read-only.
@@ -100,4 +114,4 @@ export function changeButton({ refresh }, text, action, row) {
  * @param {() => Promise<unknown>} remove
  */
 export const deleteButton = (subject, what, row, remove) =>
-  changeButton(subject, "Delete", async () => (await confirmed(`Delete this ${what}?`, "Delete", shown(row))) && remove(), row);
+  changeButton(subject, "Delete", async () => (await confirmed(`Delete this ${what}?`, "Delete", shown(row))) && writing(remove), row);

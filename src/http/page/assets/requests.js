@@ -48,22 +48,51 @@ export class Refusal extends Error {
   }
 }
 
+export class NoAnswer extends Error {
+  message = "This node does not answer.";
+}
+
+/** A write has failed in a way that does not say whether it was executed. */
+export class UnknownOutcome extends Error {}
+
 /**
  * `fetch` refuses an address with a password in it, which that of the page may have.
  * @param {string} path
  */
 export const routeAddress = (path) => new URL(`api/${path}`, location.origin + location.pathname);
 
+/** @returns {never} */
+function unanswered() {
+  throw new NoAnswer();
+}
+
 /**
+ * Returns the body of the answer.
  * @param {string} path
  * @param {RequestInit} [options]
  */
 async function send(path, options) {
-  const response = await fetch(routeAddress(path), { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(() => {
-    throw new Error("This node does not answer.");
-  });
-  if (!response.ok) throw new Refusal(response.status, (await response.text()).trim() || response.statusText);
-  return response;
+  const response = await fetch(routeAddress(path), { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(unanswered);
+  const body = new Response(await response.arrayBuffer().catch(unanswered));
+  if (!response.ok) throw new Refusal(response.status, (await body.text()).trim() || response.statusText);
+  return body;
+}
+
+/**
+ * Runs a write, and turns the errors after which it may have taken effect into `UnknownOutcome`.
+ * @template Result
+ * @param {() => Promise<Result>} write
+ */
+export async function writing(write) {
+  try {
+    return await write();
+  } catch (error) {
+    // A proxy answers 502 or 504 for a reply that it has lost.
+    const isLost = error instanceof NoAnswer || (error instanceof Refusal && [502, 504].includes(error.status));
+    if (!isLost && !(error instanceof Error && error.message.startsWith("NOQUORUM"))) throw error;
+    const reason = isLost ? "No reply arrived from this node." : "Too few replicas have answered.";
+    throw new UnknownOutcome(`${reason} A write may still have taken effect.`, { cause: error });
+  }
 }
 
 /**
