@@ -26,7 +26,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header;
-use axum::middleware::map_request_with_state;
+use axum::middleware::{Next, from_fn, map_request_with_state};
+use axum::response::Response;
 use axum::routing::{get, post};
 
 use super::Site;
@@ -76,6 +77,7 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
     }
     routes
         .route_layer(map_request_with_state(site.clone(), admit))
+        .route_layer(from_fn(omit_challenge))
         .route("/api/logout", get(logout::check).post(logout::replace))
         .route_layer(map_request_with_state(site.clone(), require_tls))
 }
@@ -101,6 +103,16 @@ async fn admit(visitor: Visitor, request: Request) -> Result<Request, Refusal> {
         true => Err(Refusal::ForeignSite),
         false => Ok(request),
     }
+}
+
+/// Lets the console's script see at once that its login has ended. A challenge would hold the request behind a prompt.
+async fn omit_challenge(request: Request, next: Next) -> Response {
+    let is_from_script = request.headers().contains_key("x-requested-with");
+    let mut response = next.run(request).await;
+    if is_from_script {
+        response.headers_mut().remove(header::WWW_AUTHENTICATE);
+    }
+    response
 }
 
 /// Other sites may only link to the console. Browsers omit `Sec-Fetch-Site` on plain HTTP, but send `Origin` with each `POST`.

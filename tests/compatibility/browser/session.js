@@ -79,8 +79,8 @@ async function watcher(page) {
 }
 
 /** Answers the browser's questions for a password as a person would: once with each of the names. */
-async function withPrompts(browser, names) {
-  const page = await browser.newPage();
+async function withPrompts(context, names) {
+  const page = await context.newPage();
   page.setDefaultTimeout(90_000);
   const protocol = await page.context().newCDPSession(page);
   protocol.on("Fetch.requestPaused", ({ requestId }) => protocol.send("Fetch.continueRequest", { requestId }).catch(() => undefined));
@@ -93,14 +93,40 @@ async function withPrompts(browser, names) {
   return page;
 }
 
+/** Opens a key and the dialog that edits it. */
+async function editing(page) {
+  await page.goto(`${address}#data?${KEY}`);
+  await press(page, "Edit");
+  await page.locator("dialog").waitFor();
+  return page;
+}
+
+async function isCleared(page) {
+  await sees(page, "h2", "You are no longer logged in");
+  await page.locator("dialog").waitFor({ state: "detached" });
+  assert.doesNotMatch(await page.textContent("body"), /cfg|production|User/);
+  await page.close();
+}
+
+async function turnedOff(browser) {
+  await server(`ACL SETUSER leaver on >${password} ~* +@all`);
+  const names = ["leaver", "default"];
+  const page = await editing(await withPrompts(await browser.newContext(), names));
+  await server("ACL SETUSER leaver off");
+  await isCleared(page);
+  assert.deepEqual(names, ["default"], "no prompt has kept the data in view");
+}
+
 async function logout(browser, entrance, names) {
-  const page = await withPrompts(browser, names);
+  const page = await withPrompts(await browser.newContext(), names);
   await page.goto(`${entrance}#commands`, { waitUntil: "commit" });
   await page.waitForFunction(() => !document.URL.includes("@"));
   assert.match(await enter(page, "GET cfg"), /production/);
   await page.waitForFunction(() => JSON.stringify(sessionStorage).includes("GET cfg"));
+  const otherTab = await editing(await withPrompts(page.context(), []));
   await press(page, "Log out");
   await sees(page, "h2", "You have logged out");
+  await isCleared(otherTab);
   await picture(page, "logged-out");
   assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage) + document.body.textContent), /cfg|production/);
   assert.deepEqual(names, []);
@@ -125,4 +151,5 @@ await visit(async (open, browser) => {
   await logout(browser, address, ["default"]);
   await logout(browser, address.replace("//", `//default:${password}@`), []);
   assert.doesNotMatch(await server("ACL LOG"), /logged out/);
+  await turnedOff(browser);
 });

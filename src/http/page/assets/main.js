@@ -6,10 +6,10 @@ import { openCommandLine } from "./command-line.js";
 import { openData } from "./data.js";
 import { openDiagnosis } from "./diagnosis.js";
 import { button, byId, element, failure, field, fill, isChanging, link } from "./elements.js";
-import { logOut } from "./logout.js";
+import { clearWhenLoginEnds, logOut } from "./logout.js";
 import { openOverview } from "./overview.js";
 import { allowedParts, hiddenParts, mayOpen } from "./permissions.js";
-import { ask, mayEdit, poll, session, whyReadOnly } from "./requests.js";
+import { ask, loggedIn, mayEdit, poll, Refusal, session, whyReadOnly } from "./requests.js";
 import { openSearch } from "./search.js";
 import { startTour } from "./tour.js";
 
@@ -26,7 +26,6 @@ const VIEWS = [
 /** A promotion, or a change of the user's rules, shows within this time. */
 const SESSION_INTERVAL_MS = 5000;
 
-const loggedIn = new AbortController();
 let current = new AbortController();
 const databaseInput = Object.assign(element("input", ""), { id: "database", type: "number", min: "0", required: true });
 const identity = element("span", "row");
@@ -88,14 +87,9 @@ function selectDatabase() {
   showView();
 }
 
-function leave() {
-  loggedIn.abort();
-  return logOut();
-}
-
 function showIdentity() {
   const badge = Object.assign(element("span", "badge", session.isStandby ? "standby" : "read-only"), { title: whyReadOnly() });
-  const exit = session.hasLoggedIn ? button("Log out", leave, "plain") : "";
+  const exit = session.hasLoggedIn ? button("Log out", logOut, "plain") : "";
   fill(identity, element("span", "", `User ${session.user}`), mayEdit() ? "" : badge, exit);
   databaseInput.max = String(session.databases - 1);
 }
@@ -108,17 +102,25 @@ async function refreshSession() {
   showView();
 }
 
+/**
+ * The views report a node that does not answer.
+ * @param {unknown} error
+ */
+function leaveIfForbidden(error) {
+  if (error instanceof Refusal && error.status === 403) loggedIn.abort();
+}
+
 dropPassword();
 try {
   Object.assign(session, await ask("session"));
+  clearWhenLoginEnds();
   databaseInput.addEventListener("change", selectDatabase);
   fill(byId("session"), field("Database", databaseInput), identity);
   addEventListener("hashchange", followAddress, { signal: loggedIn.signal });
   showIdentity();
   showView();
   startTour(byId("tour"), showView, loggedIn.signal);
-  // The views report a node that does not answer.
-  setTimeout(() => poll(loggedIn.signal, SESSION_INTERVAL_MS, refreshSession, () => undefined), SESSION_INTERVAL_MS);
+  setTimeout(() => poll(loggedIn.signal, SESSION_INTERVAL_MS, refreshSession, leaveIfForbidden), SESSION_INTERVAL_MS);
 } catch (error) {
   fill(byId("view"), failure(error));
 }

@@ -24,6 +24,9 @@ export const session = {
   database: 0,
 };
 
+/** Aborts at a logout, and when the node no longer accepts the login. */
+export const loggedIn = new AbortController();
+
 /** @param {string} command such as "config|get". The user's rules may still refuse its keys. */
 export const mayRun = (command) => !session.deniedCommands.includes(command);
 
@@ -69,10 +72,14 @@ function unanswered() {
 /**
  * Returns the body of the answer.
  * @param {string} path
- * @param {RequestInit} [options]
+ * @param {{method?: string, headers?: Record<string, string>, body?: string}} [options]
  */
 async function send(path, options) {
-  const response = await fetch(routeAddress(path), { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(unanswered);
+  // Without this header, a refused login would make the browser ask for another, and leave the data in view meanwhile.
+  const headers = { ...options?.headers, ...(session.hasLoggedIn && { "X-Requested-With": "console" }) };
+  const signal = AbortSignal.timeout(ANSWERED_WITHIN_MS);
+  const response = await fetch(routeAddress(path), { ...options, headers, signal }).catch(unanswered);
+  if (response.status === 401) loggedIn.abort();
   const body = new Response(await response.arrayBuffer().catch(unanswered));
   if (!response.ok) throw new Refusal(response.status, (await body.text()).trim() || response.statusText);
   return body;
