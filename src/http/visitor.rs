@@ -131,6 +131,13 @@ impl Visitor {
             .map_err(|_| Refusal::Rights(words.join(" ")))
     }
 
+    /// Returns whether the user may run a command. Unlike an attempt, asking does not enter `ACL LOG`.
+    pub fn may_run(&self, request: &OwnedRequest) -> bool {
+        let request = request.request();
+        table::lookup(request)
+            .is_ok_and(|it| permissions::is_allowed(&self.node, &self.session, it, request))
+    }
+
     /// Selects the database of the commands that follow.
     pub fn select(&mut self, database: u16) -> Result<(), Refusal> {
         if u32::from(database) >= self.node.engine.store().databases() {

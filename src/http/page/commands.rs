@@ -1,4 +1,4 @@
-//! `/api/commands`: the commands that the console runs for its user.
+//! `/api/commands` and `/api/permitted`: the commands that the console runs for its user.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -56,15 +56,33 @@ pub struct Commands {
     is_atomic: bool,
 }
 
+impl Commands {
+    fn requests(&self) -> Result<Vec<OwnedRequest>, Refusal> {
+        let requests = Option::<Vec<_>>::from_iter(self.commands.iter().map(|it| decode(it)));
+        let requests = requests.filter(|it| (1..=COMMANDS_MAX).contains(&it.len()));
+        requests.ok_or(Refusal::Parameter("commands"))
+    }
+}
+
+/// Returns for each command whether the user may run it, and runs none.
+pub async fn permitted(
+    mut visitor: Visitor,
+    Json(body): Json<Commands>,
+) -> Result<Json<Vec<bool>>, Refusal> {
+    visitor.select(u16::try_from(body.db).map_err(|_| Refusal::Parameter("db"))?)?;
+    let requests = body.requests()?;
+    Ok(Json(
+        requests.iter().map(|it| visitor.may_run(it)).collect(),
+    ))
+}
+
 /// Returns the replies in RESP3, or that of `EXEC` for a transaction.
 pub async fn commands(
     State(site): State<Arc<Site>>,
     visitor: Visitor,
     Json(body): Json<Commands>,
 ) -> Result<Vec<u8>, Refusal> {
-    let requests = Option::<Vec<_>>::from_iter(body.commands.iter().map(|it| decode(it)));
-    let requests = requests.filter(|it| (1..=COMMANDS_MAX).contains(&it.len()));
-    let requests = requests.ok_or(Refusal::Parameter("commands"))?;
+    let requests = body.requests()?;
     let console = visitor.console()?;
     let client = console.client();
     if requests[0].request().name() == b"COTERIE.WATCH" {

@@ -68,6 +68,7 @@ pub fn routes(site: &Arc<Site>) -> Router<Arc<Site>> {
         .route("/api/graphs", get(graphs::graphs))
         .route("/api/session", get(session::session))
         .route("/api/commands", post(commands::commands))
+        .route("/api/permitted", post(commands::permitted))
         .route("/api/node-command", post(node_commands::node_command))
         .route("/api/try", post(trial::trial))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));

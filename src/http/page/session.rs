@@ -11,6 +11,7 @@ use coterie_executor::cluster::ports::PortKind;
 use coterie_executor::feeds::region::Role;
 use coterie_executor::spec::Databases;
 use coterie_executor::table::{self, Command};
+use coterie_protocol::OwnedRequest;
 use serde_json::{Value, json};
 
 use super::replies::{SHOWN_BYTES, text};
@@ -59,15 +60,22 @@ pub async fn session(State(site): State<Arc<Site>>, visitor: Visitor) -> Json<Va
     let (config, account) = (site.node.config.load(), visitor.account());
     let (allowed, denied): (Vec<_>, Vec<_>) =
         (table::all().iter()).partition(|it| account.check(&Bare(it)).is_ok());
+    let databases = site.node.engine.store().databases();
+    let may_select = |it: &u32| visitor.may_run(&OwnedRequest::new(&["SELECT", &it.to_string()]));
+    // Every connection begins in database 0.
+    let denied_databases =
+        (1..databases).filter(|it| !account.is_unrestricted() && !may_select(it));
     Json(json!({
         "user": text(account.name(), SHOWN_BYTES),
         "hasLoggedIn": visitor.has_logged_in(),
         "deniedCommands": Value::from_iter(denied.iter().map(|it| it.spec.name)),
+        "deniedDatabases": Value::from_iter(denied_databases),
+        "isUnrestricted": account.is_unrestricted(),
         "hasWriteCommands": allowed.iter().any(|it| it.spec.flags.contains(Flags::WRITE)),
         "mayWrite": config.console_writes,
         "isStandby": site.node.region.is_standby(),
         "isFenced": site.node.region.state().is_some_and(|it| it.role == Role::Fenced),
-        "databases": site.node.engine.store().databases(),
+        "databases": databases,
         "partitions": site.node.engine.store().layout().count(),
         "apiHasTls": PortKind::api(&config).is_tls,
         "apiPort": (config.api_port != 0).then_some(config.api_port),

@@ -350,7 +350,7 @@ async function restrictions(page, open) {
   await save(reader, "Add field", { Field: "new" }, { refusal: "NOPERM" });
   await save(reader, "Edit name", {}, { refusal: "NOPERM" });
   await sees(reader, "[role=treeitem]", "cartno access");
-  await show(reader, "cart", "NOPERM");
+  await show(reader, "cart", "lacks the permission");
   await sees(reader, "#hidden-parts", "Live changes+coterie.watch");
   await server("ACL SETUSER reader ~list +eval +lset");
   await reader.reload();

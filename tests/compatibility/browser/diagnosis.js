@@ -87,7 +87,7 @@ async function restricted(page) {
   await sees(page, "#hidden-parts", /Forwarded requests\+info.*Slow commands\+slowlog\|get.*Hot keys.*Clients.*The audit log/);
   assert.deepEqual(await page.locator("main h2").allTextContents(), ["Memory"]);
   await page.getByLabel("Sample size").selectOption("10000");
-  await reports(page, MEMORY, "Analyze", /1 key could not be measured: NOPERM.*user:1,200/);
+  await reports(page, MEMORY, "Analyze", /1 key could not be measured: This user lacks the permission.*user:1,200/);
   await page.close();
 }
 

@@ -68,6 +68,22 @@ async function reader(page) {
   await page.close();
 }
 
+/** This user may neither select a database, nor read most keys. */
+async function tenant(page) {
+  await sees(page, "[role=alert]", "The user tenant has no permission for database 3.");
+  assert.ok(await page.locator("#database").isHidden());
+  await page.getByRole("link", { name: "Open database 0" }).click();
+  await sees(page, "[role=treeitem]", /own.*string/);
+  await page.locator("[role=treeitem]", { hasText: "cfgno access" }).click();
+  await sees(page, "#value", "This user lacks the permission.");
+  await tab(page, "Diagnosis");
+  await press(page, "Analyze");
+  await sees(page, "main", /1 key could not be measured: This user lacks the permission.*own/);
+  await tab(page, "Command line");
+  assert.match(await enter(page, "SELECT 3"), /no permission for database 3/);
+  await page.close();
+}
+
 async function watcher(page) {
   await sees(page, "figcaption", /Memory.*\d/);
   await sees(page, "#backup", "No backup");
@@ -147,6 +163,8 @@ await visit(async (open, browser) => {
   await databases(await open("commands"));
   await reader(await open("overview", "reader"));
   await watcher(await open("overview", "watcher"));
+  await server("SET own 1", `ACL SETUSER tenant on >${password} ~own +@read +command`);
+  await tenant(await open("data?db=3", "tenant"));
   assert.equal(await server("ACL LOG"), "*0\r\n", "the console has tried nothing that is refused");
   await logout(browser, address, ["default"]);
   await logout(browser, address.replace("//", `//default:${password}@`), []);

@@ -42,6 +42,20 @@ fn tried(site: &Site, method: &str, target: &str) -> String {
 }
 
 #[test]
+fn a_user_learns_its_permissions_without_refusals() {
+    let (server, site) = server(&[WRITES, ("databases", "3")]);
+    let mut client = server.connect();
+    client.expect_ok("ACL SETUSER tenant on >word ~own +get +set +select|2");
+    let tenant = site.as_user("tenant", "word");
+    let asked = commands(&["SET own 1", "GET other", "DEL own", "UNKNOWN", "GET"]);
+    let answer = parsed(tenant.post("/api/permitted", &asked));
+    assert_eq!(answer, json!([true, false, false, false, false]));
+    assert_eq!(tenant.json("/api/session")["deniedDatabases"], json!([1]));
+    assert_eq!(site.json("/api/session")["deniedDatabases"], json!([]));
+    assert_eq!(run(&site, &["EXISTS own", "ACL LOG"]).body, ":0\r\n*0\r\n");
+}
+
+#[test]
 fn it_only_reads_until_writes_are_turned_on() {
     let (server, site) = server(&[PATHS]);
     let mut client = server.connect();

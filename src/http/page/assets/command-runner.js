@@ -76,6 +76,7 @@ function selectDatabase(number) {
   if (!/^\d+$/.test(number) || Number(number) >= session.databases) {
     throw new Error(`SELECT takes a number from 0 to ${session.databases - 1}.`);
   }
+  if (session.deniedDatabases.includes(Number(number))) throw new Error(`This user has no permission for database ${number}.`);
   if (byId("database").hasAttribute("disabled")) throw new Error("Not run, since the console is still changing this database.");
   Object.assign(byId("database"), { value: number }).dispatchEvent(new Event("change"));
   return { text: "OK" };

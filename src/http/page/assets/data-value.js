@@ -7,7 +7,7 @@ import { typeName, TYPES } from "./data-types.js";
 import { changeButton, EXISTS, write } from "./data-writes.js";
 import { button, confirmed, element, note } from "./elements.js";
 import { describing } from "./keys.js";
-import { pipeline, run, writing } from "./requests.js";
+import { pipelineIfPermitted, run, writing } from "./requests.js";
 import { counted, period, size } from "./units.js";
 
 /**
@@ -16,7 +16,7 @@ import { counted, period, size } from "./units.js";
  */
 async function summary(key, [type, memory, ttl]) {
   const [command, noun = "", plural] = TYPES[type.text]?.length ?? [];
-  const [length] = await pipeline(command ? [[command, key]] : []);
+  const [length] = await pipelineIfPermitted(command ? [[command, key]] : []);
   const texts = [
     length && !length.isError && counted(length.number, noun, plural),
     !memory.isError && `${size(memory.number)} in memory`,
@@ -51,7 +51,7 @@ export function valuePane(key, tree, choose) {
   /** @type {{type?: string, parts: import("./data-pages.js").Part[]}} It stays while the type does, and with it its pages. */
   let view = { parts: [] };
   const head = part(async (isLatest) => {
-    const replies = await pipeline(describing(key));
+    const replies = await pipelineIfPermitted(describing(key));
     const type = replies[0].checked().text;
     if (!isLatest()) return [];
     if (type !== view.type) {

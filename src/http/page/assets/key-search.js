@@ -4,7 +4,7 @@ import { bytesOf } from "./bytes.js";
 import { fitting, part } from "./data-pages.js";
 import { typeOptions } from "./data-types.js";
 import { button, element, failure, field, form, note, select, textInput } from "./elements.js";
-import { pipeline, run, session } from "./requests.js";
+import { pipelineIfPermitted, run, session } from "./requests.js";
 import { counted } from "./units.js";
 
 /** A round ends when it has found this many keys. It is also the `COUNT` of each step. */
@@ -46,7 +46,7 @@ class Scan {
    */
   async round(deliver, signal) {
     // A whole name is found at once, however many keys there are.
-    const [total, exists] = await pipeline([["DBSIZE"], ...(this.mayNameKey ? [["EXISTS", this.prefix]] : [])]);
+    const [total, exists] = await pipelineIfPermitted([["DBSIZE"], ...(this.mayNameKey ? [["EXISTS", this.prefix]] : [])]);
     const found = exists?.number === 1 ? [this.prefix] : [];
     const visits = this.cursor === "0" ? FIRST_VISITS : FURTHER_VISITS;
     const end = this.share + visits / (total.isError ? ASSUMED_KEYS : total.number);

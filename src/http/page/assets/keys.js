@@ -3,7 +3,7 @@
 import { fromBinary, shown, toBinary } from "./bytes.js";
 import { typeName } from "./data-types.js";
 import { element, fill } from "./elements.js";
-import { pipeline } from "./requests.js";
+import { NOT_PERMITTED, pipelineIfPermitted } from "./requests.js";
 import { counted, period, size } from "./units.js";
 
 /** @typedef {import("./resp.js").Reply} Reply */
@@ -21,7 +21,7 @@ export const describing = (key) => [["TYPE", key], ["MEMORY", "USAGE", key], ["P
 
 /** @param {Reply[]} replies to `describing` */
 function details([type, memory, ttl]) {
-  if (type.isError) return [type.text.startsWith("NOPERM") ? "no access" : "no answer"];
+  if (type.isError) return [type === NOT_PERMITTED ? "no access" : "no answer"];
   if (type.text === "none") return ["gone"];
   return [typeName(type.text), memory.isError ? "" : size(memory.number), ttl.number >= 0 ? period(ttl.number) : ""];
 }
@@ -128,7 +128,7 @@ export class KeyTree {
     const inSight = entries.filter((it) => it.isIntersecting).map((it) => it.target.getAttribute("data-key") ?? "");
     const isMissing = (/** @type {string} */ key) => known === this.#keys && known.has(key) && !known.get(key);
     const keys = inSight.filter(isMissing);
-    const replies = await pipeline(keys.map(fromBinary).flatMap(describing)).catch(() => null);
+    const replies = await pipelineIfPermitted(keys.map(fromBinary).flatMap(describing)).catch(() => null);
     for (const [index, key] of keys.entries()) {
       if (isMissing(key)) this.#learn(key, replies ? details(replies.slice(3 * index, 3 * index + 3)) : ["no answer"]);
     }

@@ -28,6 +28,7 @@ const SESSION_INTERVAL_MS = 5000;
 
 let current = new AbortController();
 const databaseInput = Object.assign(element("input", ""), { id: "database", type: "number", min: "0", required: true });
+const databaseField = field("Database", databaseInput);
 const identity = element("span", "row");
 
 /**
@@ -51,6 +52,12 @@ function showTabs(view) {
   byId("home").setAttribute("href", addressOf(VIEWS[0].name));
 }
 
+/** @param {typeof VIEWS[number]} view */
+function deniedDatabase({ name }) {
+  const way = Object.assign(element("a", "", "Open database 0"), { href: addressOf(name, {}, 0) });
+  return element("div", "stack", failure(`The user ${session.user} has no permission for database ${session.database}.`), way);
+}
+
 function showView() {
   current.abort();
   current = new AbortController();
@@ -63,6 +70,7 @@ function showView() {
   const root = element("div", `stack view-${view.name}`, element("h1", "unseen", view.title));
   byId("view").replaceChildren(root);
   if (database === undefined) root.append(failure(`The database in this address is not one of 0 to ${session.databases - 1}.`));
+  else if (session.deniedDatabases.includes(database)) root.append(deniedDatabase(view));
   else if (mayOpen(view.name)) view.open(root, AbortSignal.any([current.signal, loggedIn.signal]), parameters);
   else root.append(allowedParts(VIEWS));
   root.append(hiddenParts(view.name));
@@ -91,6 +99,7 @@ function showIdentity() {
   const badge = Object.assign(element("span", "badge", session.isStandby ? "standby" : "read-only"), { title: whyReadOnly() });
   const exit = session.hasLoggedIn ? button("Log out", logOut, "plain") : "";
   fill(identity, element("span", "", `User ${session.user}`), mayEdit() ? "" : badge, exit);
+  databaseField.hidden = session.deniedDatabases.length === session.databases - 1;
   databaseInput.max = String(session.databases - 1);
 }
 
@@ -115,7 +124,7 @@ try {
   Object.assign(session, await ask("session"));
   clearWhenLoginEnds();
   databaseInput.addEventListener("change", selectDatabase);
-  fill(byId("session"), field("Database", databaseInput), identity);
+  fill(byId("session"), databaseField, identity);
   addEventListener("hashchange", followAddress, { signal: loggedIn.signal });
   showIdentity();
   showView();

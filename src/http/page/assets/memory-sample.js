@@ -4,7 +4,7 @@ import { decoded, fromBinary, shown, toBinary } from "./bytes.js";
 import { typeName } from "./data-types.js";
 import { button, element, failure, fill, link, note, select, table } from "./elements.js";
 import { bar, keyLink, report } from "./report.js";
-import { pipeline, run } from "./requests.js";
+import { pipeline, pipelineIfPermitted, run } from "./requests.js";
 import { counted, rounded, size } from "./units.js";
 
 /**
@@ -53,7 +53,7 @@ async function takeSample(limit, signal, showProgress) {
   const sample = { total: (await run("DBSIZE")).number, isComplete: false, sizes: new Map(), errors: new Map() };
   for await (const { keys, isComplete } of sample.total <= limit ? allKeys(limit) : randomKeys(limit)) {
     signal.throwIfAborted();
-    const replies = await pipeline(keys.map((key) => ["MEMORY", "USAGE", key.bytes]));
+    const replies = await pipelineIfPermitted(keys.map((key) => ["MEMORY", "USAGE", key.bytes]));
     for (const [index, reply] of replies.entries()) {
       const name = toBinary(keys[index].bytes);
       if (reply.isError) sample.errors.set(name, reply.text);
@@ -111,7 +111,7 @@ function byPrefix({ total, isComplete, sizes, errors }, depth) {
 /** @param {Sample} sample */
 async function largest({ sizes }) {
   const top = [...sizes].sort((a, b) => b[1] - a[1]).slice(0, ROWS_MAX);
-  const types = await pipeline(top.map(([name]) => ["TYPE", fromBinary(name)]));
+  const types = await pipelineIfPermitted(top.map(([name]) => ["TYPE", fromBinary(name)]));
   const rows = top.map(([name, bytes], index) => [
     keyLink(fromBinary(name)),
     types[index].isError ? "–" : typeName(types[index].text),

@@ -17,7 +17,7 @@ const PARTS = {
   routing: { title: "Forwarded requests", view: "diagnosis", needs: ["info"] },
   slowCommands: { title: "Slow commands", view: "diagnosis", needs: ["slowlog|get"] },
   hotKeys: { title: "Hot keys", view: "diagnosis", needs: ["hotkeys|start", "hotkeys|get"] },
-  memory: { title: "Memory by prefix", view: "diagnosis", needs: ["dbsize", "scan", "memory|usage"] },
+  memory: { title: "Memory by prefix", view: "diagnosis", needs: ["dbsize", "scan", "randomkey", "memory|usage"] },
   clients: { title: "Clients", view: "diagnosis", needs: ["client|list"] },
   audit: { title: "The audit log", view: "diagnosis", needs: ["acl|log", "acl|list", "config|get"] },
   requests: { title: "HTTP requests", view: "api", needs: [] },

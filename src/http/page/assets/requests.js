@@ -1,7 +1,7 @@
 // Asks the node that served the console, and runs commands there as the user who logged in.
 
-import { fromBase64, toBase64 } from "./bytes.js";
-import { decode } from "./resp.js";
+import { bytesOf, fromBase64, toBase64 } from "./bytes.js";
+import { decode, Reply } from "./resp.js";
 
 /** @typedef {import("./bytes.js").Argument[]} Command */
 
@@ -13,6 +13,8 @@ export const session = {
   user: "",
   hasLoggedIn: false,
   deniedCommands: /** @type {string[]} */ ([]),
+  deniedDatabases: /** @type {number[]} */ ([]),
+  isUnrestricted: false,
   hasWriteCommands: false,
   mayWrite: false,
   isStandby: false,
@@ -114,12 +116,15 @@ export const ask = async (name, parameters = {}) => (await send(`${name}?${new U
  */
 export const post = (name, body) => send(name, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
 
+/** @param {Command[]} commands */
+const encoded = (commands) => ({ db: session.database, commands: commands.map((it) => it.map(toBase64)) });
+
 /**
  * @param {Command[]} commands
  * @param {boolean} isAtomic
  */
 async function execute(commands, isAtomic) {
-  const response = await post("commands", { db: session.database, commands: commands.map((it) => it.map(toBase64)), isAtomic });
+  const response = await post("commands", { ...encoded(commands), isAtomic });
   return decode(new Uint8Array(await response.arrayBuffer()));
 }
 
@@ -128,6 +133,21 @@ async function execute(commands, isAtomic) {
  * @param {Command[]} commands
  */
 export const pipeline = async (commands) => (commands.length > 0 ? execute(commands, false) : []);
+
+/** The reply of `pipelineIfPermitted` for a command that it has left out. */
+export const NOT_PERMITTED = new Reply("-", bytesOf("This user lacks the permission."), []);
+
+/**
+ * Runs those commands that the user may. This is for the console's own reads, whose refusals would flood `ACL LOG`.
+ * @param {Command[]} commands
+ */
+export async function pipelineIfPermitted(commands) {
+  if (session.isUnrestricted || commands.length === 0) return pipeline(commands);
+  /** @type {boolean[]} */
+  const isPermitted = await (await post("permitted", encoded(commands))).json();
+  const replies = (await pipeline(commands.filter((_, index) => isPermitted[index]))).values();
+  return isPermitted.map((it) => (it && replies.next().value) || NOT_PERMITTED);
+}
 
 /**
  * Runs commands atomically, and returns the reply of `EXEC`.

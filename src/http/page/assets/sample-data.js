@@ -1,6 +1,6 @@
 // Adds and removes the sample data: a small shop, with a key of every type.
 
-import { pipeline, run } from "./requests.js";
+import { pipeline, pipelineIfPermitted, run } from "./requests.js";
 
 /** @typedef {(string | number)[]} Write */
 
@@ -62,7 +62,7 @@ function shop() {
 
 const hasIndex = async () => (await run("FT._LIST")).items.some((it) => it.text === INDEX);
 
-export const hasSample = async () => (await pipeline([["GETRANGE", MARKER, 0, ABOUT.length]]))[0].text === ABOUT;
+export const hasSample = async () => (await pipelineIfPermitted([["GETRANGE", MARKER, 0, ABOUT.length]]))[0].text === ABOUT;
 
 export async function addSample() {
   const keys = shop();
