@@ -53,15 +53,16 @@ async function slowCommandsAndClients(page) {
 async function memory(page) {
   await tabTo(page, page.getByRole("button", { name: "Analyze" }));
   await page.keyboard.press("Enter");
-  await sees(page, MEMORY, /A sample of \d+ of 1,201 keys/);
-  await sees(page, `${MEMORY} tr`, /user:≈ 1\.2k/);
-  await page.getByLabel("Sample size").selectOption("10000");
-  await press(page, "Analyze");
   await sees(page, MEMORY, "The whole database: 1,201 keys.");
   await sees(page, `${MEMORY} tr`, "user:1,200");
   await sees(page, `${MEMORY} tbody tr:first-child`, `${MARKUP}count-min`);
   await page.getByLabel("Length of prefixes").selectOption("2");
   await sees(page, `${MEMORY} tr`, "user:{0}:200");
+  await page.getByLabel("Length of prefixes").selectOption("1");
+  await page.getByLabel("Sample size").selectOption("1000");
+  await press(page, "Analyze");
+  await sees(page, MEMORY, /A sample of \d+ of 1,201 keys.*misses rare large keys.*Largest sampled keys/);
+  await sees(page, `${MEMORY} tr`, /user:≈ 1\.2k/);
 }
 
 async function auditLog(page) {
@@ -86,7 +87,6 @@ async function readOnly(page) {
 async function restricted(page) {
   await sees(page, "#hidden-parts", /Forwarded requests\+info.*Slow commands\+slowlog\|get.*Hot keys.*Clients.*The audit log/);
   assert.deepEqual(await page.locator("main h2").allTextContents(), ["Memory"]);
-  await page.getByLabel("Sample size").selectOption("10000");
   await reports(page, MEMORY, "Analyze", /1 key could not be measured: This user lacks the permission.*user:1,200/);
   await page.close();
 }

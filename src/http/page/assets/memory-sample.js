@@ -17,7 +17,8 @@ import { counted, rounded, size } from "./units.js";
  */
 
 const [BATCH, ROWS_MAX] = [250, 20];
-const LIMITS = [1000, 10_000, 100_000];
+/** The first is the default. A few keys often hold most of the data, and only measuring all keys finds them. */
+const LIMITS = [100_000, 10_000, 1000];
 
 /**
  * Yields all keys, unless the database grows far beyond the limit meanwhile.
@@ -68,12 +69,12 @@ async function takeSample(limit, signal, showProgress) {
 /** @param {Sample} sample */
 function scope({ total, isComplete, sizes, errors }) {
   const count = sizes.size + errors.size;
-  const extent = isComplete
-    ? `The whole database: ${counted(count, "key")}.`
-    : `A sample of ${count.toLocaleString()} of ${counted(total, "key")}: totals are estimates, and larger keys may exist.`;
+  const extent = isComplete ? "The whole database: " : `A sample of ${count.toLocaleString()} of `;
+  const caveat = "A sample misses rare large keys, so the totals may be far too low. 'coterie-ctl keys big' measures all keys.";
   const [reason] = errors.values();
   return [
-    note(`${extent} Sizes are those of one copy in memory, without values on disk.`),
+    note(`${extent}${counted(isComplete ? count : total, "key")}. Sizes are those of one copy in memory, without values on disk.`),
+    isComplete ? "" : element("p", "warn", caveat),
     reason ? element("p", "warn", `${counted(errors.size, "key")} could not be measured: ${shown(reason)}`) : "",
   ];
 }
@@ -109,7 +110,7 @@ function byPrefix({ total, isComplete, sizes, errors }, depth) {
 }
 
 /** @param {Sample} sample */
-async function largest({ sizes }) {
+async function largest({ sizes, isComplete }) {
   const top = [...sizes].sort((a, b) => b[1] - a[1]).slice(0, ROWS_MAX);
   const types = await pipelineIfPermitted(top.map(([name]) => ["TYPE", fromBinary(name)]));
   const rows = top.map(([name, bytes], index) => [
@@ -117,7 +118,7 @@ async function largest({ sizes }) {
     types[index].isError ? "–" : typeName(types[index].text),
     bar(size(bytes), bytes / top[0][1]),
   ]);
-  return table(["Largest keys", "Type", "Memory"], rows, ["data", "quiet", "number"]);
+  return table([isComplete ? "Largest keys" : "Largest sampled keys", "Type", "Memory"], rows, ["data", "quiet", "number"]);
 }
 
 /** @param {AbortSignal} signal */
@@ -125,7 +126,7 @@ export function memorySample(signal) {
   const limit = Object.assign(select(LIMITS.map((it) => [`${it}`, `Up to ${counted(it, "key")}`])), { ariaLabel: "Sample size" });
   const depth = select([1, 2, 3].map((it) => [`${it}`, `Prefixes of ${counted(it, "part")}`]));
   depth.ariaLabel = "Length of prefixes";
-  const body = element("div", "stack", note("Finds large keys and the memory of each prefix, in a sample of this database."));
+  const body = element("div", "stack", note("Finds large keys and the memory of each prefix. A database with more keys is sampled."));
   async function analyze() {
     const showProgress = (/** @type {number} */ count) => fill(body, note(`${counted(count, "key")} measured…`));
     const sample = await takeSample(Number(limit.value), signal, showProgress);
