@@ -71,7 +71,11 @@ async function standby(page) {
   cluster.nodes[0].zone = MARKUP;
   for (const it of Object.values(nodes)) it.region = { role: "primary", peer: "west:6379", isUp: true, lagMs: 120 };
   graphs.columns.standbyLagMs.fill(120);
-  await mock({ cluster, nodes, graphs });
+  const finding = (node, problem) => ({ severity: "note", problem: `Node ${node.id.slice(0, 8)} (${node.address}) ${problem}`, advice: "" });
+  const findings = [...cluster.nodes.map((it) => finding(it, "is new.")), finding(cluster.nodes[0], "is paused.")];
+  await mock({ cluster, nodes, graphs, findings });
+  await sees(page, "#findings p:first-child", /^note Each of the nodes \w+ \S+, \w+ \S+ and \w+ \S+ is new\./);
+  await sees(page, "#findings p:nth-child(2):last-child", /^note Node \w+ \S+ is paused\./);
   await sees(page, "#nodes li", /Standby regionlink upat west:6379.*Standby lag120 ms/);
   await sees(page, "#nodes li", MARKUP);
   await sees(page, "figcaption", "Standby lag");
@@ -120,6 +124,19 @@ async function blockedMoves(page) {
   await picture(page, "overview-moves", { fullPage: true });
 }
 
+async function ownNodeDown(page) {
+  await have("kill this one");
+  await sees(page, "#verdict", /This node does not answer.*Open the console of another node/);
+  await sees(page, "#nodes.stale li", "no answer");
+  assert.doesNotMatch(await page.innerText("#nodes"), /\b(up|leader|leads)\b/);
+  await page.locator(".charts.stale").waitFor();
+  assert.deepEqual(await page.getByRole("alert").allTextContents(), ["This node does not answer."]);
+  // The links outlast the view.
+  for (const name of ["HTTP API", "Overview"]) await page.getByRole("link", { name, exact: true }).click();
+  await page.locator("#verdict a").first().click();
+  await sees(page, "#nodes li:has-text('this node') .good", "up");
+}
+
 await visit(async (open) => {
   const keys = Array.from({ length: 30 }, (_, number) => `user:${number}`);
   await server(...keys.map((key) => `SET ${key} value`));
@@ -134,7 +151,5 @@ await visit(async (open) => {
   }
   await oneDown(page);
   if (isSharded) await blockedMoves(page);
-  await have("kill this one");
-  await sees(page, "#verdict", "This node does not answer.");
-  await page.locator("#nodes.stale").waitFor();
+  await ownNodeDown(page);
 });

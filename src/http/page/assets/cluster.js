@@ -105,6 +105,35 @@ function nodeCard(cluster, index, figures) {
   );
 }
 
+/**
+ * Returns the cards while this node does not say how the nodes are.
+ * @param {Member[]} nodes as they were last known
+ */
+export const unknownNodeCards = (nodes) =>
+  nodes.map(({ address, isOwn }, index) => {
+    const state = isOwn ? element("span", "bad", "no answer") : element("span", "quiet", "unknown");
+    return element("li", "card", element("h2", "", square(index), address, state));
+  });
+
+/** @param {Member} node */
+export const isLocal = (node) => /^(127(\.\d+){3}|\[?::1\]?|localhost):\d+$/.test(node.address);
+
+/**
+ * Returns the consoles of the other nodes that are up.
+ * @param {Cluster} cluster
+ * @param {FiguresById} figures
+ */
+export function otherConsoles({ nodes }, figures) {
+  const portOf = (/** @type {Member} */ node) => figures[node.id]?.httpPort;
+  // Behind a tunnel or proxy, the ports of other nodes lead elsewhere.
+  if (!nodes.some((it) => it.isOwn && String(portOf(it)) === location.port)) return [];
+  return nodes.filter((it) => !it.isOwn && it.liveness === "up" && portOf(it)).map((node) => {
+    const host = isLocal(node) ? location.hostname : node.address.replace(/:\d+$/, "");
+    const bracketed = /^[^[].*:|^:/.test(host) ? `[${host}]` : host;
+    return { address: node.address, url: `${location.protocol}//${bracketed}:${portOf(node)}/` };
+  });
+}
+
 /** @param {Figures} figures */
 function rowsOf(figures) {
   const { diskFreeBytes, diskTotalBytes, changeLogBytes, changeLogLimitBytes, diskTier, lagBytes } = figures;

@@ -1,5 +1,6 @@
 // The tour's last step: restarts the leader of a local cluster while a counter is incremented, and tells what happened.
 
+import { isLocal, otherConsoles } from "./cluster.js";
 import { button, confirmed, element, failure, fill, inOneDatabase, note } from "./elements.js";
 import { Refusal, ask, mayRun, pause, run, runOnNodes, session } from "./requests.js";
 import { PREFIX } from "./sample-data.js";
@@ -20,9 +21,6 @@ const [WRITE_EVERY_MS, LOOK_EVERY_MS, PATIENCE_MS] = [20, 250, 60_000];
 /** How long it writes before the restart and after the failover, which gives the graphs two points on each side. */
 const MARGIN_MS = 6000;
 const MARKED_WITHIN_MS = 15_000;
-
-/** @param {Member} node */
-const isLocal = (node) => /^(127(\.\d+){3}|\[?::1\]?|localhost):\d+$/.test(node.address);
 
 /** @returns {Promise<import("./cluster.js").FiguresById>} */
 const askFigures = () => ask("nodes");
@@ -181,10 +179,9 @@ async function alternatives(signal) {
   const command = element("code", "data", `kill -9 ${figures[leader.id]?.processId}`);
   const victim = leader.isOwn ? `${leader.address}, which serves this console` : leader.address;
   const crash = note(`A restart is orderly. For a real crash of ${victim}, run `, command, " on its machine.");
-  const other = cluster.nodes.find((it) => !it.isOwn && it.liveness === "up" && figures[it.id]?.httpPort);
-  // Behind a tunnel or proxy, the ports of other nodes lead elsewhere.
-  if (!leader.isOwn || !other || String(figures[leader.id]?.httpPort) !== location.port) return { crash };
-  const href = `${location.protocol}//${location.hostname}:${figures[other.id]?.httpPort}/${CONTINUATION}`;
+  const [other] = otherConsoles(cluster, figures);
+  if (!leader.isOwn || !other) return { crash };
+  const href = other.url + CONTINUATION;
   return { crash, elsewhere: Object.assign(element("a", "onward", "Watch from another node"), { href }) };
 }
 

@@ -1,7 +1,7 @@
 // Draws the graphs of the cluster or of one node, over a span that the user chooses.
 
 import { Chart } from "./chart.js";
-import { element, failure, note, select, update } from "./elements.js";
+import { element, note, select, update } from "./elements.js";
 import { ask, poll } from "./requests.js";
 import { duration, rounded, size } from "./units.js";
 
@@ -54,8 +54,12 @@ export class Graphs {
   #span = Object.assign(select(Object.entries(SPANS).map(([name, it]) => [name, it.label])), { ariaLabel: "Time span" });
   #remark = element("div", "");
 
-  /** @param {AbortSignal} signal */
-  constructor(signal) {
+  /**
+   * @param {AbortSignal} signal
+   * @param {(place: Element, error?: unknown) => void} report gets the outcome of each request
+   */
+  constructor(signal, report) {
+    this.report = report;
     const head = element("div", "row heading", element("h2", "", "Load"), this.#remark, this.#node, this.#span);
     this.element = Object.assign(element("section", "card", head, this.#grid), { id: "graphs", ariaLabel: "Load" });
     head.addEventListener("change", () => this.#follow());
@@ -86,6 +90,7 @@ export class Graphs {
     const refresh = async () => {
       const history = await ask("graphs", node ? { span, node } : { span });
       if (signal.aborted) return;
+      this.report(this.#remark);
       this.#history = history;
       this.#draw();
     };
@@ -93,7 +98,7 @@ export class Graphs {
     poll(signal, SPANS[span].intervalMs, refresh, (error) => {
       if (signal.aborted) return;
       this.#outdate();
-      update(this.#remark, failure(error));
+      this.report(this.#remark, error);
     });
   }
 

@@ -1,18 +1,30 @@
 // The overview: keeps each part up to date by itself, so that one that is refused or held up leaves the others alone.
 
 import { lastBackup } from "./backups.js";
-import { inOrder, nodeCards } from "./cluster.js";
+import { inOrder, nodeCards, otherConsoles, unknownNodeCards } from "./cluster.js";
 import { card, element, failure, table, update } from "./elements.js";
 import { Graphs } from "./load.js";
 import { Partitions } from "./partitions.js";
 import { maySee } from "./permissions.js";
-import { ask, poll } from "./requests.js";
+import { ask, NoAnswer, poll } from "./requests.js";
 import { findingsList, verdict, viewpoint } from "./verdict.js";
 
 /** @typedef {{atMs: number, text: string, isFailover: boolean}} ClusterEvent */
 
 /** @param {string} id */
 const place = (id, className = "") => Object.assign(element("div", className), { id });
+
+/** What the node last said. It outlasts the view, which the user may open again only after the node has stopped. */
+const lastKnown = {
+  nodes: /** @type {import("./cluster.js").Member[]} */ ([]),
+  consoles: /** @type {ReturnType<typeof otherConsoles>} */ ([]),
+};
+
+/** @param {unknown} error */
+function detour(error) {
+  const links = lastKnown.consoles.map(({ address, url }) => Object.assign(element("a", "", address), { href: `${url}#overview` }));
+  return error instanceof NoAnswer && links.length > 0 ? element("p", "row", "Open the console of another node:", ...links) : "";
+}
 
 class Overview {
   /** @type {import("./cluster.js").Cluster | null} */
@@ -29,11 +41,13 @@ class Overview {
   #figuresFailure = place("figures-failure");
   #events = place("events", "scrolls");
   #partitions = new Partitions();
+  /** @type {Map<Element, unknown>} The error of each part that has one. Only the first of equal errors is shown. */
+  #errors = new Map([[this.#verdict, undefined]]);
 
   /** @param {AbortSignal} signal */
   constructor(signal) {
     this.signal = signal;
-    this.graphs = maySee("figures") ? new Graphs(signal) : undefined;
+    this.graphs = maySee("figures") ? new Graphs(signal, (place, error) => this.#report(place, error)) : undefined;
     const health = element("section", "card health", this.#verdict, this.#viewpoint, this.#advice, this.#backup);
     this.elements = [
       Object.assign(health, { ariaLabel: "Health" }),
@@ -70,17 +84,38 @@ class Overview {
       take(answer);
       this.#showCluster();
     };
-    poll(this.signal, intervalMs, () => ask(route).then(show), (error) => {
+    const refresh = async () => {
+      const answer = await ask(route);
+      this.#report(failures);
+      show(answer);
+    };
+    poll(this.signal, intervalMs, refresh, (error) => {
+      this.#report(failures, error);
       show(null);
-      update(failures, failure(error));
     });
+  }
+
+  /**
+   * @param {Element} place of a part
+   * @param {unknown} [error] none if the part has its answer
+   */
+  #report(place, error) {
+    this.#errors.set(place, error);
+    const seen = new Set();
+    for (const [target, it] of this.#errors) {
+      if (!it) continue;
+      update(target, ...(seen.has(String(it)) ? [] : [failure(it), detour(it)]));
+      seen.add(String(it));
+    }
   }
 
   #showCluster() {
     const cluster = this.#cluster;
     const parts = [this.#nodes, this.#partitions.element, this.#partitions.rebalancing];
     for (const part of parts) part.classList.toggle("stale", !cluster);
-    if (!cluster) return;
+    if (!cluster) return update(this.#nodes, ...(this.#errors.get(this.#verdict) ? unknownNodeCards(lastKnown.nodes) : []));
+    lastKnown.nodes = cluster.nodes;
+    if (Object.keys(this.#figures).length > 0) lastKnown.consoles = otherConsoles(cluster, this.#figures);
     update(this.#verdict, ...verdict(cluster, this.#figures, this.#findings));
     update(this.#viewpoint, viewpoint(cluster));
     update(this.#nodes, ...nodeCards(cluster, this.#figures));

@@ -11,6 +11,7 @@ import { counted } from "./units.js";
  */
 
 const TONES = { note: "", warning: "warn", failure: "bad" };
+const LIST = new Intl.ListFormat("en-GB");
 
 /** @param {import("./cluster.js").Region | undefined} region */
 function survivalAlone(region) {
@@ -67,9 +68,26 @@ export function verdict(cluster, figures, findings) {
   return [element("p", "", title, " ", survival(cluster, figures)), ...sentences.map((it) => element("p", "", it))];
 }
 
+/**
+ * Makes one finding of those that differ only in their node.
+ * @param {Finding[]} findings
+ */
+function merged(findings) {
+  /** @type {Map<string, {finding: Finding, nodes: string[], rest: string}>} */
+  const groups = new Map();
+  for (const finding of findings) {
+    const [, node = "", rest = finding.problem] = finding.problem.match(/^Node (\w+ \(\S+\)) (.*)/s) ?? [];
+    const id = JSON.stringify([finding.severity, rest, finding.advice]);
+    if (!groups.get(id)?.nodes.push(node)) groups.set(id, { finding, nodes: [node], rest });
+  }
+  return [...groups.values()].map(({ finding, nodes, rest }) =>
+    nodes.length > 1 && nodes[0] ? { ...finding, problem: `Each of the nodes ${LIST.format(nodes)} ${rest}` } : finding,
+  );
+}
+
 /** @param {Finding[]} findings */
 export const findingsList = (findings) =>
-  findings.map(({ severity, problem, advice }) =>
+  merged(findings).map(({ severity, problem, advice }) =>
     element("p", "", element("b", `badge ${TONES[severity]}`, severity), ` ${problem} `, element("span", "quiet", advice)),
   );
 
