@@ -21,8 +21,11 @@ async function databases(page) {
   await tab(page, "Data");
   await page.getByRole("treeitem", { name: "cfg" }).click();
   assert.equal(await hash(page), `#data?db=3&${KEY}`);
+  await page.getByLabel("Prefix or pattern").fill("cf");
   await page.reload();
   await sees(page, "#value pre", "staging");
+  assert.equal(await page.getByLabel("Prefix or pattern").inputValue(), "cf");
+  await page.getByLabel("Prefix or pattern").fill("");
   await page.fill("#database", "0");
   await page.keyboard.press("Enter");
   await sees(page, "#value pre", "production");

@@ -47,11 +47,12 @@ async function addData() {
   ]);
   await server(
     `FT.CREATE shoes PREFIX 1 shoe: SCHEMA ${schema}`,
-    ["FT.CREATE", MARKUP, ..."ON JSON PREFIX 1 doc: SCHEMA $.tags[*] AS tags TAG $.id AS id NUMERIC".split(" ")],
+    ["FT.CREATE", MARKUP, ..."ON JSON PREFIX 1 doc: SCHEMA $.tags[*] AS tags TAG $.id AS id NUMERIC $.notes[*] AS notes TEXT".split(" ")],
     "FT.CREATE lines ON ITEM PREFIX 1 cart SCHEMA $.price AS price NUMERIC",
     ...shoes,
     "HSET shoe:odd price much",
     `JSON.SET doc:1 $ {"id":9007199254740993,"tags":["a,{","b"]}`,
+    ["JSON.SET", "doc:2", "$", `{"notes":["red kettles","tea"]}`],
     `HSET cart/7 line {"price":30}`,
     ["RPUSH", "long", ...Array(1500).fill("x")],
     "SETRANGE wide 200000 x",
@@ -190,6 +191,8 @@ async function search(page) {
   await page.getByLabel("Order").selectOption("DESC");
   await textbox(page, "Query").press("Enter");
   assert.deepEqual((await found(page, "1–20 of 25"))[17], ["shoe:7", MARKUP, "red", "70"]);
+  await page.reload();
+  assert.equal((await found(page, "1–20 of 25"))[17][0], "shoe:7");
   const next = page.getByRole("button", { name: "Next" });
   await tabTo(page, next);
   await page.keyboard.press("Enter");
@@ -199,14 +202,24 @@ async function search(page) {
   await press(page, "Tag in color");
   await ask(page, "$tag", "a} | {red");
   assert.equal((await found(page, "1"))[0][0], "shoe:3");
+  await page.getByRole("link", { name: "shoe:3" }).click();
+  await sees(page, "#value", "Running shoe 3");
+  await page.goBack();
+  assert.equal((await found(page, "1"))[0][0], "shoe:3");
+  assert.equal(await textbox(page, "$tag").inputValue(), "a} | {red");
   await press(page, "Word in name");
   await ask(page, "$word", "run");
   await found(page, "1–20 of 25");
   await sees(page, "td mark", "Running");
   await ask(page, "Query", "@price:[70 70] ~img");
-  const fragment = MARKUP.slice(0, MARKUP.lastIndexOf("="));
-  assert.deepEqual(await found(page, "1"), [["shoe:7", `${fragment} … `, "red", "70"]]);
+  assert.deepEqual(await found(page, "1"), [["shoe:7", MARKUP, "red", "70"]]);
   await sees(page, "td mark", "img");
+  await server(["HSET", "shoe:long", "name", `${"very ".repeat(100)}light ${"and ".repeat(100)}`, "color", "blue"]);
+  await ask(page, "Query", "light");
+  await sees(page, "td:has(mark)", /^… (very )+light( and)+ …$/);
+  await ask(page, "Query", "@color:{blue}");
+  await sees(page, "td", /^(very )+… \(706 more bytes\)$/);
+  await server("DEL shoe:long");
   await ask(page, "Query", "@nothing:[");
   await sees(page, "[role=status]", "failed");
 }
@@ -228,8 +241,12 @@ async function vectors(page) {
 async function otherDocuments(page) {
   await go(page, `search?${new URLSearchParams({ index: MARKUP })}`);
   await press(page, "All documents");
-  assert.deepEqual(await found(page, "1"), [["doc:1", "a,{, b", "9007199254740993"]]);
+  assert.deepEqual((await found(page, "2")).sort(), [["doc:1", "a,{, b", "9007199254740993", ""], ["doc:2", "", "", "red kettles, tea"]]);
+  await ask(page, "Query", "kettle");
+  assert.deepEqual(await found(page, "1"), [["doc:2", "", "", "red kettles, tea"]]);
+  await sees(page, "td mark", /^kettles$/);
   await page.getByRole("combobox", { name: "Index" }).selectOption("lines");
+  await page.reload();
   await press(page, "Range of price");
   assert.equal(await page.getByRole("link", { name: "cart%2F7/line" }).getAttribute("href"), `#data?key=${btoa("cart/7")}`);
 }

@@ -26,11 +26,12 @@ export function dropPassword() {
 /**
  * Notes the state of the view that is shown, without opening it again.
  * @param {string} address
+ * @param {object | null} state comes back as `history.state`. Unlike the address, no other site's link can set it.
  */
-export const replaceAddress = (address) => history.replaceState(null, "", address);
+export const replaceAddress = (address, state = null) => history.replaceState(state, "", address);
 
 /**
- * Does the same in a new entry of the browser's history.
+ * Notes an address in a new entry of the browser's history.
  * @param {string} address
  */
 export const pushAddress = (address) => history.pushState(null, "", address);

@@ -30,7 +30,7 @@ export function openData(root, signal, parameters) {
 
   const create = mayEdit() ? button("New key", () => createKey(choose)) : "";
   const keys = element("section", "card", element("div", "heading", element("h2", "", "Keys"), create));
-  Object.assign(keys, { id: "keys", ariaLabel: "Keys" }).append(...(maySee("keys") ? keySearch(tree, prefix, signal) : [keyByName(choose)]), tree.element);
+  Object.assign(keys, { id: "keys", ariaLabel: "Keys" }).append(...(maySee("keys") ? keySearch(tree, parameters, signal) : [keyByName(choose)]), tree.element);
   const beside = element("div", "stack", pane, maySee("changes") ? liveChanges(prefix, choose, signal) : "");
   root.append(mayEdit() ? "" : note(whyReadOnly()), element("div", "panes", keys, beside));
   try {

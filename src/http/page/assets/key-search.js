@@ -1,5 +1,6 @@
 // Fills the tree of keys by a scan that stops early, says how far it got, and can continue.
 
+import { addressOf, replaceAddress } from "./address.js";
 import { bytesOf } from "./bytes.js";
 import { fitting, part } from "./data-pages.js";
 import { typeOptions } from "./data-types.js";
@@ -17,6 +18,8 @@ const ASSUMED_KEYS = 1e6;
 const [STEPS_MAX, STEPS_PER_DRAWING] = [500, 50];
 /** A cursor is a partition, and in its lower `POSITION_BITS` a position among the hashes of the keys there. */
 const POSITIONS = 2 ** 38;
+/** The characters that make a pattern of a prefix. */
+const SPECIAL = /[\\*?[]/g;
 
 class Scan {
   cursor = "0";
@@ -71,12 +74,13 @@ class Scan {
 /**
  * Returns the form and the state of the search, which begins at once.
  * @param {import("./keys.js").KeyTree} tree
- * @param {string} prefix
+ * @param {URLSearchParams} parameters of the view, which it keeps up to date
  * @param {AbortSignal} signal
  */
-export function keySearch(tree, prefix, signal) {
-  const pattern = textInput(prefix.replace(/[\\*?[]/g, "\\$&"), "user: or *:cart");
+export function keySearch(tree, parameters, signal) {
+  const pattern = textInput(parameters.get("pattern") ?? parameters.get("prefix")?.replace(SPECIAL, "\\$&"), "user: or *:cart");
   const type = select([["", "all"], ...typeOptions()]);
+  type.selectedIndex = typeOptions().findIndex(([name]) => name === parameters.get("type")) + 1;
   let scan = new Scan("", "");
   const state = part(async () => {
     const own = scan;
@@ -93,7 +97,15 @@ export function keySearch(tree, prefix, signal) {
     state.load();
   }
 
+  function saveInputs() {
+    for (const name of ["prefix", "pattern", "type"]) parameters.delete(name);
+    if (pattern.value) parameters.set(pattern.value.search(SPECIAL) < 0 ? "prefix" : "pattern", pattern.value);
+    if (type.value) parameters.set("type", type.value);
+    replaceAddress(addressOf("data", parameters));
+  }
+
   state.element.role = "status";
+  for (const it of [pattern, type]) it.addEventListener("input", saveInputs);
   type.addEventListener("change", search);
   search();
   return [form("Scan", search, field("Prefix or pattern", pattern), field("Type", type)), state.element];

@@ -1,10 +1,10 @@
 // Runs a query, and shows a page of its documents and the command that found them.
 
-import { fromBinary, shown, toBase64, toBinary } from "./bytes.js";
+import { bytesOf, fromBinary, shown, toBase64, toBinary } from "./bytes.js";
 import { lineOf } from "./command-words.js";
 import { button, card, element, failure, fill, link, note, table } from "./elements.js";
-import { run } from "./requests.js";
-import { snippet } from "./search-snippets.js";
+import { pipeline } from "./requests.js";
+import { snippet, withMarks } from "./search-snippets.js";
 import { counted, duration } from "./units.js";
 
 /**
@@ -34,19 +34,26 @@ function unwrapped(text) {
   }
 }
 
+/** @param {Reply} [reply] to `FT.SEARCH` */
+const documentsOf = (reply) =>
+  (reply?.get("results")?.items ?? []).map((found) => ({
+    id: found.get("id")?.bytes ?? new Uint8Array(),
+    values: new Map(found.get("extra_attributes")?.pairs.map(([name, value]) => [toBinary(name.bytes), value])),
+  }));
+
 /**
  * @param {string} source
  * @param {Query} query
- * @param {Reply[]} documents
+ * @param {Reply[]} replies to its commands
  */
-function documentTable(source, { columns, hasSnippets }, documents) {
-  const rows = documents.map((found) => {
-    const id = found.get("id")?.bytes ?? new Uint8Array();
-    const values = new Map(found.get("extra_attributes")?.pairs.map(([name, value]) => [toBinary(name.bytes), value]));
+function documentTable(source, { columns, hasSnippets }, [reply, marks]) {
+  const marked = new Map(documentsOf(marks).map((it) => [toBinary(it.id), it.values]));
+  const rows = documentsOf(reply).map(({ id, values }) => {
     const cells = columns.map(({ name, type }) => {
-      const value = values.get(toBinary(name));
-      if (value && hasSnippets && type === "TEXT") return snippet(value.bytes);
-      return value ? shown(source === "HASH" ? value.bytes : unwrapped(value.text), CELL_BYTES) : "";
+      const [value, first] = [values, marked.get(toBinary(id))].map((it) => it?.get(toBinary(name)));
+      if (!value) return "";
+      const bytes = source === "HASH" ? value.bytes : bytesOf(withMarks(unwrapped(value.text), first?.text));
+      return (hasSnippets && type === "TEXT" && snippet(bytes)) || shown(bytes, CELL_BYTES);
     });
     return [link(shown(id, CELL_BYTES), "data", { key: toBase64(source === "ITEM" ? partitionKey(id) : id) }), ...cells];
   });
@@ -81,36 +88,38 @@ export class SearchResults {
   /** @param {Query} query */
   async show(query, offset = 0) {
     const page = (this.#latest = { query, offset });
-    const [command, start] = [[...query.command, "LIMIT", offset, PAGE_LENGTH], performance.now()];
+    const [commands, start] = [query.commands.map((it) => [...it, "LIMIT", offset, PAGE_LENGTH]), performance.now()];
     this.root.hidden = false;
     this.#body.ariaBusy = this.#previous.ariaDisabled = this.#next.ariaDisabled = "true";
     fill(this.#status, "Searching…");
-    const reply = await run(...command).catch(failure);
+    // Without the marks, the documents can still be shown.
+    const replies = await pipeline(commands).then(([first, ...rest]) => [first.checked(), ...rest]).catch(failure);
     if (page !== this.#latest) return;
     this.#body.ariaBusy = null;
     this.#previous.ariaDisabled = String(offset === 0);
-    if (reply instanceof Element) {
+    if (replies instanceof Element) {
       fill(this.#status, "The search failed.");
-      fill(this.#body, reply);
+      fill(this.#body, replies);
     } else {
-      this.#present(reply, page, performance.now() - start);
+      this.#present(replies, page, performance.now() - start);
     }
-    const line = lineOf(command);
+    const line = lineOf(commands[0]);
     this.#body.append(element("pre", "data listing", shown(line)), note(link("Open in the command line", "commands", { line })));
   }
 
   /**
-   * @param {Reply} reply
+   * @param {Reply[]} replies
    * @param {{query: Query, offset: number}} page
    * @param {number} milliseconds
    */
-  #present(reply, { query, offset }, milliseconds) {
+  #present(replies, { query, offset }, milliseconds) {
+    const [reply] = replies;
     const [total, documents] = [reply.get("total_results")?.number ?? 0, reply.get("results")?.items ?? []];
     const range = documents.length > 0 && documents.length < total ? `${offset + 1}–${offset + documents.length} of ` : "";
     fill(this.#status, range, counted(total, "document"), element("span", "quiet", ` in ${duration(milliseconds * 1e6)}`));
     this.#next.ariaDisabled = String(offset + PAGE_LENGTH >= total);
     fill(this.#body, ...(reply.get("warning")?.items ?? []).map((it) => element("p", "warn", shown(it.bytes))));
     if (total === 0) this.#body.append(note("Only whole words match. Try a prefix, as in sho*, or a similar word, as in %shoo%."));
-    else this.#body.append(documentTable(this.source, query, documents));
+    else this.#body.append(documentTable(this.source, query, replies));
   }
 }

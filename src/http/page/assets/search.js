@@ -38,7 +38,10 @@ function workspace(names, parameters) {
   const picker = Object.assign(select(names.map((it, place) => [String(place), shown(it.bytes, 100)])), { ariaLabel: "Index" });
   const [details, main] = [element("div", "stack"), element("div", "stack")];
   let latest = 0;
-  async function choose(text = "") {
+  /** @type {(inputs: Record<string, string>, hasRun: boolean) => void} */
+  const save = (inputs, hasRun) => replaceAddress(addressOf("search", { index: names[picker.selectedIndex].text, ...inputs }), { hasRun });
+  /** @param {URLSearchParams} inputs */
+  async function choose(inputs) {
     const turn = ++latest;
     fill(details, note("Loading…"));
     fill(main);
@@ -46,22 +49,23 @@ function workspace(names, parameters) {
       const index = await readIndex(names[picker.selectedIndex].bytes);
       if (turn !== latest) return;
       const results = new SearchResults(index.source);
-      const controls = queryForm(index, text, (query) => {
-        // The way back from a document leads to the same query.
-        replaceAddress(addressOf("search", { index: names[picker.selectedIndex].text, query: String(query.command[2]) }));
-        results.show(query);
-      });
+      const controls = queryForm(index, inputs, save, (query) => results.show(query));
       fill(details, ...describeIndex(index));
       fill(main, card("Find documents", ...controls), results.root);
+      // A reload, or the way back from a document, leads to the same results. A link runs no query.
+      if (main.isConnected && history.state?.hasRun) main.querySelector("form")?.requestSubmit();
     } catch (error) {
-      if (turn === latest) fill(details, ...failed(error, () => choose(text)));
+      if (turn === latest) fill(details, ...failed(error, () => choose(inputs)));
     }
   }
-  picker.addEventListener("change", () => choose());
+  picker.addEventListener("change", () => {
+    save({}, false);
+    choose(new URLSearchParams());
+  });
   const wanted = parameters.get("index") ?? names[0].text;
   picker.selectedIndex = names.findIndex((it) => it.text === wanted);
   if (picker.selectedIndex < 0) fill(details, note(`This database has no index named ${shown(wanted, 100)}. Choose another.`));
-  else choose(parameters.get("query") ?? "");
+  else choose(parameters);
   return element("div", "beside", card("Index", picker, details), main);
 }
 
