@@ -8,7 +8,7 @@ use std::sync::{Mutex, OnceLock};
 
 use coterie_harness::install::{install_once, run};
 use coterie_harness::site::cluster;
-use coterie_harness::{Cluster, Connection, built};
+use coterie_harness::{Authority, Cluster, Connection, Link, Setup, built, free_port};
 
 use crate::clients::packages::{node_packages, run_script};
 
@@ -95,12 +95,19 @@ fn back_up(cluster: &Cluster, node: usize) {
     run(backup.env("COTERIE_CTL_PASSWORD", PASSWORD), "a backup");
 }
 
-/// Runs a script of `browser/` against the console of a follower among three nodes.
+/// A browser and three nodes fill two cores.
+static TURN: Mutex<()> = Mutex::new(());
+
+/// Returns the command that runs a script of `browser/`.
+pub fn browser_script(name: &str) -> Command {
+    let mut node = Command::new("node");
+    node.arg(workshop().join(name));
+    node
+}
+
+/// Runs a script against the console of a follower among three nodes.
 fn visit(script: &str, layout: &str) {
-    // A browser and three nodes fill two cores.
-    static TURN: Mutex<()> = Mutex::new(());
-    let mut visit = Command::new("node");
-    visit.arg(workshop().join(script));
+    let mut visit = browser_script(script);
     let _turn = TURN.lock();
     let (mut cluster, sites) = cluster(layout, 256);
     let leader = match layout {
@@ -162,4 +169,37 @@ fn the_database_the_permissions_and_the_login_are_followed() {
 #[test]
 fn the_tour_ends_with_a_failover() {
     visit("tour.js", "auto");
+}
+
+#[test]
+fn a_standby_is_promoted_behind_client_certificates() {
+    let mut visit = browser_script("standby.js");
+    let _turn = TURN.lock();
+    let (authority, port) = (Authority::new("ours"), free_port().to_string());
+    let (node, user) = (authority.issue("node"), authority.issue("user"));
+    let alone = || Setup::new(1, Link::Loopback).flag("partitions", "4");
+    let console = [
+        ("http-port", &*port),
+        ("tls-http", "yes"),
+        ("console-writes", "yes"),
+    ];
+    let flags = node.flags().into_iter().chain(console);
+    let standby =
+        Cluster::start(flags.fold(alone(), |setup, (name, value)| setup.flag(name, value)));
+    let primary = Cluster::start(alone());
+    standby.operate(0, &["region", "follow", &primary.address(0).to_string()]);
+    let mut client = primary.client(0);
+    client.expect_ok("SET city Oslo");
+    assert_eq!(client.run("COTERIE.WAITREGION 60000").integer(), Some(1));
+    let address = format!("https://127.0.0.1:{port}/");
+    run_script(
+        visit.args([&address, "", &user.certificate, &user.key]),
+        |line| {
+            let is_promotion = line == "promote it";
+            if is_promotion {
+                standby.operate(0, &["region", "promote"]);
+            }
+            is_promotion
+        },
+    );
 }

@@ -9,6 +9,8 @@ use coterie_harness::site::Site;
 use coterie_harness::{built, free_port, repository, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::browser::browser_script;
+use crate::clients::packages::run_script;
 use crate::http_api::fits;
 
 /// A program that keeps its terminal. It is stopped gracefully, so that `coterie-ctl local` stops its nodes.
@@ -97,7 +99,10 @@ fn the_data_survives_the_leader() {
             assert_eq!(printed(), shown, "{line}");
         }
     }
-    assert!(site.text("/").contains("<title>Coterie</title>"));
+    let console = format!("http://127.0.0.1:{}/", site.port);
+    run_script(browser_script("tutorial.js").args([&console, ""]), |_| {
+        false
+    });
     assert_eq!(site.json("/api/session")["mayWrite"], true);
     assert!(api.text("/api/v1/kv/greeting").contains("hello"));
 }

@@ -72,12 +72,16 @@ export async function checkLook(page, name) {
   await page.setViewportSize({ width: 360, height: 740 });
   await picture(page, `${name}-phone`, { fullPage: true });
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, `nothing sticks out of ${name}`);
+  const isCutOff = (it) => it.getBoundingClientRect().right > it.closest(".scrolls, .card").getBoundingClientRect().right + 1;
+  for (const it of await page.locator("main :is(td:last-child, .member) button:visible").all()) {
+    assert.ok(!(await it.evaluate(isCutOff)), `${await it.textContent()} is in view in ${name}`);
+  }
   await page.setViewportSize(viewport);
   await page.emulateMedia({ colorScheme: "light" });
 }
 
 async function useAssets(page, folder) {
-  const policy = (await fetch(address)).headers.get("content-security-policy");
+  const policy = (await page.request.get(address)).headers()["content-security-policy"];
   await page.route(
     (url) => !url.pathname.startsWith("/api/"),
     (route) => {
@@ -98,12 +102,12 @@ function launch() {
 export async function visit(steps) {
   const [browser, complaints] = [await launch(), []];
   const viewport = { width: 1200, height: 860 };
-  async function open(view, username = "default") {
-    const page = await (await browser.newContext({ httpCredentials: { username, password }, viewport, locale: "en-US" })).newPage();
+  async function open(view, username = "default", settings = {}) {
+    const page = await (await browser.newContext({ httpCredentials: { username, password }, viewport, locale: "en-US", ...settings })).newPage();
     page.setDefaultTimeout(process.env.PAGE_ASSETS ? 20_000 : 90_000);
     page.on("pageerror", (error) => complaints.push(error.stack));
     page.on("console", (message) => /Content.Security|Trusted/.test(message.text()) && complaints.push(message.text()));
-    page.on("request", (request) => request.url().startsWith("http://127.0.0.1:") || complaints.push(request.url()));
+    page.on("request", (request) => /^https?:\/\/127\.0\.0\.1:/.test(request.url()) || complaints.push(request.url()));
     if (process.env.PAGE_ASSETS) await useAssets(page, process.env.PAGE_ASSETS);
     await page.goto(`${address}#${view}`);
     return page;

@@ -40,6 +40,15 @@ async function graphsByKeyboard(page) {
   await page.getByLabel("Graphs of").selectOption("");
 }
 
+async function graphsByTouch(page) {
+  const plot = page.locator(".plot").nth(4);
+  await plot.tap();
+  await sees(plot, ".tooltip:visible", /\d [kMG]B/);
+  await page.locator("#graphs h2").tap();
+  await plot.locator(".tooltip").waitFor({ state: "hidden" });
+  await page.close();
+}
+
 async function survival(page) {
   const three = ["up", "up", "up"];
   for (const [liveness, changes, figures, expected] of [
@@ -82,16 +91,9 @@ async function standby(page) {
   await checkLook(page, "overview-standby");
 
   for (const it of Object.values(nodes)) Object.assign(it.region, { role: "standby", isUp: false });
-  const session = { ...(await answer(page, "session")), mayWrite: true, isStandby: true };
-  await mock({ session, findings: [] });
+  await mock({ findings: [] });
   await sees(page, "#verdict", /Degraded.*The link to the other region is down/);
   await sees(page, "#nodes li", "Primary regionlink down");
-  await page.getByRole("link", { name: "Data", exact: true }).click();
-  await sees(page, "main", "open the console of its primary");
-  assert.equal(await page.getByRole("button", { name: "New key" }).count(), 0);
-  // A promotion needs no reload.
-  session.isStandby = false;
-  await sees(page, "button", "New key");
   await page.close();
 }
 
@@ -145,6 +147,7 @@ await visit(async (open) => {
   await whileRunning(keys.map((key) => `GET ${key}`), () => healthy(page));
   if (!isSharded) {
     await graphsByKeyboard(page);
+    await graphsByTouch(await open("overview", "default", { hasTouch: true, viewport: { width: 390, height: 844 } }));
     await survival(page);
     await standby(await open("overview"));
     await backups(page);

@@ -68,12 +68,19 @@ export class Chart {
     this.beginsAtZero = beginsAtZero;
     const area = element("div", "plot", this.#picture, this.#cursor, this.#tooltip);
     Object.assign(area, { tabIndex: 0, role: "group", ariaLabel: `${title}. The arrow keys show its values.` });
-    area.addEventListener("pointermove", (event) => {
+    const follow = (/** @type {PointerEvent} */ event) => {
       const [box, [from, to]] = [area.getBoundingClientRect(), this.#range];
       this.#point(from + ((event.clientX - box.left) / box.width) * (to - from));
+    };
+    area.addEventListener("pointermove", follow);
+    area.addEventListener("pointerdown", (event) => {
+      area.focus({ preventScroll: true });
+      follow(event);
     });
     area.addEventListener("keydown", (event) => this.#press(event));
-    for (const name of ["pointerleave", "blur"]) area.addEventListener(name, () => this.#point(null));
+    // A finger leaves as soon as it is lifted, so its values stay until the focus moves on.
+    area.addEventListener("pointerleave", (event) => event.pointerType === "touch" || this.#point(null));
+    for (const name of ["pointercancel", "blur"]) area.addEventListener(name, () => this.#point(null));
     const caption = element("figcaption", "", element("h3", "", title), this.#legend);
     this.element = element("figure", "chart", caption, this.#levels, area, this.#times);
     this.#point(null);
