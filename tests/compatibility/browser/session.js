@@ -75,7 +75,7 @@ async function reader(page) {
 async function tenant(page) {
   await sees(page, "[role=alert]", "The user tenant has no permission for database 3.");
   assert.ok(await page.locator("#database").isHidden());
-  await page.getByRole("link", { name: "Open database 0" }).click();
+  await tab(page, "Data");
   await sees(page, "[role=treeitem]", /own.*string/);
   await page.locator("[role=treeitem]", { hasText: "cfgno access" }).click();
   await sees(page, "#value", "This user lacks the permission.");

@@ -52,25 +52,22 @@ function showTabs(view) {
   byId("home").setAttribute("href", addressOf(VIEWS[0].name));
 }
 
-/** @param {typeof VIEWS[number]} view */
-function deniedDatabase({ name }) {
-  const way = Object.assign(element("a", "", "Open database 0"), { href: addressOf(name, {}, 0) });
-  return element("div", "stack", failure(`The user ${session.user} has no permission for database ${session.database}.`), way);
-}
+/** @param {number} database */
+const isDenied = (database) => session.deniedDatabases.includes(database);
 
 function showView() {
   current.abort();
   current = new AbortController();
   const { name, parameters } = readAddress();
   const [view, database] = [VIEWS.find((it) => it.name === name) ?? VIEWS[0], databaseOf(parameters)];
-  session.database = database ?? session.database;
+  if (database !== undefined) session.database = isDenied(database) ? 0 : database;
   databaseInput.value = database === undefined ? "" : String(database);
   showTabs(view);
   document.title = `${view.title} · Coterie`;
   const root = element("div", `stack view-${view.name}`, element("h1", "unseen", view.title));
   byId("view").replaceChildren(root);
   if (database === undefined) root.append(failure(`The database in this address is not one of 0 to ${session.databases - 1}.`));
-  else if (session.deniedDatabases.includes(database)) root.append(deniedDatabase(view));
+  else if (isDenied(database)) root.append(failure(`The user ${session.user} has no permission for database ${database}.`));
   else if (mayOpen(view.name)) view.open(root, AbortSignal.any([current.signal, loggedIn.signal]), parameters);
   else root.append(allowedParts(VIEWS));
   root.append(hiddenParts(view.name));
