@@ -40,6 +40,15 @@ async function graphsByKeyboard(page) {
   await page.getByLabel("Graphs of").selectOption("");
 }
 
+async function graphsByTouch(page) {
+  const plot = page.locator(".plot").nth(4);
+  await plot.tap();
+  await sees(plot, ".tooltip:visible", /\d [kMG]B/);
+  await page.locator("#graphs h2").tap();
+  await plot.locator(".tooltip").waitFor({ state: "hidden" });
+  await page.close();
+}
+
 async function survival(page) {
   const three = ["up", "up", "up"];
   for (const [liveness, changes, figures, expected] of [
@@ -71,23 +80,20 @@ async function standby(page) {
   cluster.nodes[0].zone = MARKUP;
   for (const it of Object.values(nodes)) it.region = { role: "primary", peer: "west:6379", isUp: true, lagMs: 120 };
   graphs.columns.standbyLagMs.fill(120);
-  await mock({ cluster, nodes, graphs });
+  const finding = (node, problem) => ({ severity: "note", problem: `Node ${node.id.slice(0, 8)} (${node.address}) ${problem}`, advice: "" });
+  const findings = [...cluster.nodes.map((it) => finding(it, "is new.")), finding(cluster.nodes[0], "is paused.")];
+  await mock({ cluster, nodes, graphs, findings });
+  await sees(page, "#findings p:first-child", /^note Each of the nodes \w+ \S+, \w+ \S+ and \w+ \S+ is new\./);
+  await sees(page, "#findings p:nth-child(2):last-child", /^note Node \w+ \S+ is paused\./);
   await sees(page, "#nodes li", /Standby regionlink upat west:6379.*Standby lag120 ms/);
   await sees(page, "#nodes li", MARKUP);
   await sees(page, "figcaption", "Standby lag");
   await checkLook(page, "overview-standby");
 
   for (const it of Object.values(nodes)) Object.assign(it.region, { role: "standby", isUp: false });
-  const session = { ...(await answer(page, "session")), mayWrite: true, isStandby: true };
-  await mock({ session, findings: [] });
+  await mock({ findings: [] });
   await sees(page, "#verdict", /Degraded.*The link to the other region is down/);
   await sees(page, "#nodes li", "Primary regionlink down");
-  await page.getByRole("link", { name: "Data", exact: true }).click();
-  await sees(page, "main", "open the console of its primary");
-  assert.equal(await page.getByRole("button", { name: "New key" }).count(), 0);
-  // A promotion needs no reload.
-  session.isStandby = false;
-  await sees(page, "button", "New key");
   await page.close();
 }
 
@@ -120,6 +126,19 @@ async function blockedMoves(page) {
   await picture(page, "overview-moves", { fullPage: true });
 }
 
+async function ownNodeDown(page) {
+  await have("kill this one");
+  await sees(page, "#verdict", /This node does not answer.*Open the console of another node/);
+  await sees(page, "#nodes.stale li", "no answer");
+  assert.doesNotMatch(await page.innerText("#nodes"), /\b(up|leader|leads)\b/);
+  await page.locator(".charts.stale").waitFor();
+  assert.deepEqual(await page.getByRole("alert").allTextContents(), ["This node does not answer."]);
+  // The links outlast the view.
+  for (const name of ["HTTP API", "Overview"]) await page.getByRole("link", { name, exact: true }).click();
+  await page.locator("#verdict a").first().click();
+  await sees(page, "#nodes li:has-text('this node') .good", "up");
+}
+
 await visit(async (open) => {
   const keys = Array.from({ length: 30 }, (_, number) => `user:${number}`);
   await server(...keys.map((key) => `SET ${key} value`));
@@ -128,13 +147,12 @@ await visit(async (open) => {
   await whileRunning(keys.map((key) => `GET ${key}`), () => healthy(page));
   if (!isSharded) {
     await graphsByKeyboard(page);
+    await graphsByTouch(await open("overview", "default", { hasTouch: true, viewport: { width: 390, height: 844 } }));
     await survival(page);
     await standby(await open("overview"));
     await backups(page);
   }
   await oneDown(page);
   if (isSharded) await blockedMoves(page);
-  await have("kill this one");
-  await sees(page, "#verdict", "This node does not answer.");
-  await page.locator("#nodes.stale").waitFor();
+  await ownNodeDown(page);
 });

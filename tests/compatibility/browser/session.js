@@ -21,8 +21,11 @@ async function databases(page) {
   await tab(page, "Data");
   await page.getByRole("treeitem", { name: "cfg" }).click();
   assert.equal(await hash(page), `#data?db=3&${KEY}`);
+  await page.getByLabel("Prefix or pattern").fill("cf");
   await page.reload();
   await sees(page, "#value pre", "staging");
+  assert.equal(await page.getByLabel("Prefix or pattern").inputValue(), "cf");
+  await page.getByLabel("Prefix or pattern").fill("");
   await page.fill("#database", "0");
   await page.keyboard.press("Enter");
   await sees(page, "#value pre", "production");
@@ -68,6 +71,22 @@ async function reader(page) {
   await page.close();
 }
 
+/** This user may neither select a database, nor read most keys. */
+async function tenant(page) {
+  await sees(page, "[role=alert]", "The user tenant has no permission for database 3.");
+  assert.ok(await page.locator("#database").isHidden());
+  await tab(page, "Data");
+  await sees(page, "[role=treeitem]", /own.*string/);
+  await page.locator("[role=treeitem]", { hasText: "cfgno access" }).click();
+  await sees(page, "#value", "This user lacks the permission.");
+  await tab(page, "Diagnosis");
+  await press(page, "Analyze");
+  await sees(page, "main", /1 key could not be measured: This user lacks the permission.*own/);
+  await tab(page, "Command line");
+  assert.match(await enter(page, "SELECT 3"), /no permission for database 3/);
+  await page.close();
+}
+
 async function watcher(page) {
   await sees(page, "figcaption", /Memory.*\d/);
   await sees(page, "#backup", "No backup");
@@ -79,8 +98,8 @@ async function watcher(page) {
 }
 
 /** Answers the browser's questions for a password as a person would: once with each of the names. */
-async function withPrompts(browser, names) {
-  const page = await browser.newPage();
+async function withPrompts(context, names) {
+  const page = await context.newPage();
   page.setDefaultTimeout(90_000);
   const protocol = await page.context().newCDPSession(page);
   protocol.on("Fetch.requestPaused", ({ requestId }) => protocol.send("Fetch.continueRequest", { requestId }).catch(() => undefined));
@@ -93,14 +112,40 @@ async function withPrompts(browser, names) {
   return page;
 }
 
+/** Opens a key and the dialog that edits it. */
+async function editing(page) {
+  await page.goto(`${address}#data?${KEY}`);
+  await press(page, "Edit");
+  await page.locator("dialog").waitFor();
+  return page;
+}
+
+async function isCleared(page) {
+  await sees(page, "h2", "You are no longer logged in");
+  await page.locator("dialog").waitFor({ state: "detached" });
+  assert.doesNotMatch(await page.textContent("body"), /cfg|production|User/);
+  await page.close();
+}
+
+async function turnedOff(browser) {
+  await server(`ACL SETUSER leaver on >${password} ~* +@all`);
+  const names = ["leaver", "default"];
+  const page = await editing(await withPrompts(await browser.newContext(), names));
+  await server("ACL SETUSER leaver off");
+  await isCleared(page);
+  assert.deepEqual(names, ["default"], "no prompt has kept the data in view");
+}
+
 async function logout(browser, entrance, names) {
-  const page = await withPrompts(browser, names);
+  const page = await withPrompts(await browser.newContext(), names);
   await page.goto(`${entrance}#commands`, { waitUntil: "commit" });
   await page.waitForFunction(() => !document.URL.includes("@"));
   assert.match(await enter(page, "GET cfg"), /production/);
   await page.waitForFunction(() => JSON.stringify(sessionStorage).includes("GET cfg"));
+  const otherTab = await editing(await withPrompts(page.context(), []));
   await press(page, "Log out");
   await sees(page, "h2", "You have logged out");
+  await isCleared(otherTab);
   await picture(page, "logged-out");
   assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage) + document.body.textContent), /cfg|production/);
   assert.deepEqual(names, []);
@@ -121,8 +166,11 @@ await visit(async (open, browser) => {
   await databases(await open("commands"));
   await reader(await open("overview", "reader"));
   await watcher(await open("overview", "watcher"));
+  await server("SET own 1", `ACL SETUSER tenant on >${password} ~own +@read +command`);
+  await tenant(await open("data?db=3", "tenant"));
   assert.equal(await server("ACL LOG"), "*0\r\n", "the console has tried nothing that is refused");
   await logout(browser, address, ["default"]);
   await logout(browser, address.replace("//", `//default:${password}@`), []);
   assert.doesNotMatch(await server("ACL LOG"), /logged out/);
+  await turnedOff(browser);
 });

@@ -1,13 +1,13 @@
 // One key: its name, type, size and expiry, what can be done with any key, and the view of its type.
 
 import { shown } from "./bytes.js";
-import { bytesInput, edit, editExpiry } from "./data-editor.js";
+import { edit, editExpiry, keyInput } from "./data-editor.js";
 import { part, refill } from "./data-pages.js";
 import { typeName, TYPES } from "./data-types.js";
 import { changeButton, EXISTS, write } from "./data-writes.js";
 import { button, confirmed, element, note } from "./elements.js";
 import { describing } from "./keys.js";
-import { pipeline, run } from "./requests.js";
+import { pipelineIfPermitted, run, writing } from "./requests.js";
 import { counted, period, size } from "./units.js";
 
 /**
@@ -16,7 +16,7 @@ import { counted, period, size } from "./units.js";
  */
 async function summary(key, [type, memory, ttl]) {
   const [command, noun = "", plural] = TYPES[type.text]?.length ?? [];
-  const [length] = await pipeline(command ? [[command, key]] : []);
+  const [length] = await pipelineIfPermitted(command ? [[command, key]] : []);
   const texts = [
     length && !length.isError && counted(length.number, noun, plural),
     !memory.isError && `${size(memory.number)} in memory`,
@@ -32,11 +32,11 @@ async function summary(key, [type, memory, ttl]) {
 function actions(subject, choose) {
   const { key } = subject;
   async function rename() {
-    const name = bytesInput("New name", key);
+    const name = keyInput("New name", key);
     if (await edit("Rename key", [name], (it) => write(["RENAMENX", key, it], EXISTS))) choose(name.read());
   }
   const expire = () => editExpiry(key, (ms) => (ms === null ? run("PERSIST", key) : write(["PEXPIRE", key, ms])));
-  const remove = async () => (await confirmed("Delete this key?", "Delete", shown(key))) && run("UNLINK", key);
+  const remove = async () => (await confirmed("Delete this key?", "Delete", shown(key))) && writing(() => run("UNLINK", key));
   return Object.entries({ Rename: rename, Expiry: expire, Delete: remove }).map((it) => changeButton(subject, ...it));
 }
 
@@ -51,7 +51,7 @@ export function valuePane(key, tree, choose) {
   /** @type {{type?: string, parts: import("./data-pages.js").Part[]}} It stays while the type does, and with it its pages. */
   let view = { parts: [] };
   const head = part(async (isLatest) => {
-    const replies = await pipeline(describing(key));
+    const replies = await pipelineIfPermitted(describing(key));
     const type = replies[0].checked().text;
     if (!isLatest()) return [];
     if (type !== view.type) {

@@ -1,7 +1,7 @@
 // Asks the node that served the console, and runs commands there as the user who logged in.
 
-import { fromBase64, toBase64 } from "./bytes.js";
-import { decode } from "./resp.js";
+import { bytesOf, fromBase64, toBase64 } from "./bytes.js";
+import { decode, Reply } from "./resp.js";
 
 /** @typedef {import("./bytes.js").Argument[]} Command */
 
@@ -13,6 +13,8 @@ export const session = {
   user: "",
   hasLoggedIn: false,
   deniedCommands: /** @type {string[]} */ ([]),
+  deniedDatabases: /** @type {number[]} */ ([]),
+  isUnrestricted: false,
   hasWriteCommands: false,
   mayWrite: false,
   isStandby: false,
@@ -23,6 +25,9 @@ export const session = {
   apiPort: /** @type {number | null} */ (null),
   database: 0,
 };
+
+/** Aborts at a logout, and when the node no longer accepts the login. */
+export const loggedIn = new AbortController();
 
 /** @param {string} command such as "config|get". The user's rules may still refuse its keys. */
 export const mayRun = (command) => !session.deniedCommands.includes(command);
@@ -48,22 +53,55 @@ export class Refusal extends Error {
   }
 }
 
+export class NoAnswer extends Error {
+  message = "This node does not answer.";
+}
+
+/** A write has failed in a way that does not say whether it was executed. */
+export class UnknownOutcome extends Error {}
+
 /**
  * `fetch` refuses an address with a password in it, which that of the page may have.
  * @param {string} path
  */
 export const routeAddress = (path) => new URL(`api/${path}`, location.origin + location.pathname);
 
+/** @returns {never} */
+function unanswered() {
+  throw new NoAnswer();
+}
+
 /**
+ * Returns the body of the answer.
  * @param {string} path
- * @param {RequestInit} [options]
+ * @param {{method?: string, headers?: Record<string, string>, body?: string}} [options]
  */
 async function send(path, options) {
-  const response = await fetch(routeAddress(path), { ...options, signal: AbortSignal.timeout(ANSWERED_WITHIN_MS) }).catch(() => {
-    throw new Error("This node does not answer.");
-  });
-  if (!response.ok) throw new Refusal(response.status, (await response.text()).trim() || response.statusText);
-  return response;
+  // Without this header, a refused login would make the browser ask for another, and leave the data in view meanwhile.
+  const headers = { ...options?.headers, ...(session.hasLoggedIn && { "X-Requested-With": "console" }) };
+  const signal = AbortSignal.timeout(ANSWERED_WITHIN_MS);
+  const response = await fetch(routeAddress(path), { ...options, headers, signal }).catch(unanswered);
+  if (response.status === 401) loggedIn.abort();
+  const body = new Response(await response.arrayBuffer().catch(unanswered));
+  if (!response.ok) throw new Refusal(response.status, (await body.text()).trim() || response.statusText);
+  return body;
+}
+
+/**
+ * Runs a write, and turns the errors after which it may have taken effect into `UnknownOutcome`.
+ * @template Result
+ * @param {() => Promise<Result>} write
+ */
+export async function writing(write) {
+  try {
+    return await write();
+  } catch (error) {
+    // A proxy answers 502 or 504 for a reply that it has lost.
+    const isLost = error instanceof NoAnswer || (error instanceof Refusal && [502, 504].includes(error.status));
+    if (!isLost && !(error instanceof Error && error.message.startsWith("NOQUORUM"))) throw error;
+    const reason = isLost ? "No reply arrived from this node." : "Too few replicas have answered.";
+    throw new UnknownOutcome(`${reason} A write may still have taken effect.`, { cause: error });
+  }
 }
 
 /**
@@ -78,12 +116,15 @@ export const ask = async (name, parameters = {}) => (await send(`${name}?${new U
  */
 export const post = (name, body) => send(name, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
 
+/** @param {Command[]} commands */
+const encoded = (commands) => ({ db: session.database, commands: commands.map((it) => it.map(toBase64)) });
+
 /**
  * @param {Command[]} commands
  * @param {boolean} isAtomic
  */
 async function execute(commands, isAtomic) {
-  const response = await post("commands", { db: session.database, commands: commands.map((it) => it.map(toBase64)), isAtomic });
+  const response = await post("commands", { ...encoded(commands), isAtomic });
   return decode(new Uint8Array(await response.arrayBuffer()));
 }
 
@@ -92,6 +133,21 @@ async function execute(commands, isAtomic) {
  * @param {Command[]} commands
  */
 export const pipeline = async (commands) => (commands.length > 0 ? execute(commands, false) : []);
+
+/** The reply of `pipelineIfPermitted` for a command that it has left out. */
+export const NOT_PERMITTED = new Reply("-", bytesOf("This user lacks the permission."), []);
+
+/**
+ * Runs those commands that the user may. This is for the console's own reads, whose refusals would flood `ACL LOG`.
+ * @param {Command[]} commands
+ */
+export async function pipelineIfPermitted(commands) {
+  if (session.isUnrestricted || commands.length === 0) return pipeline(commands);
+  /** @type {boolean[]} */
+  const isPermitted = await (await post("permitted", encoded(commands))).json();
+  const replies = (await pipeline(commands.filter((_, index) => isPermitted[index]))).values();
+  return isPermitted.map((it) => (it && replies.next().value) || NOT_PERMITTED);
+}
 
 /**
  * Runs commands atomically, and returns the reply of `EXEC`.
