@@ -58,7 +58,7 @@ impl Family {
         match self.kind {
             Kind::Hash => hash_of(entry),
             kind => entry
-                .map(|it| it.fields(kind).ok_or(CommandError::WrongType))
+                .map(|it| it.as_fields(kind).ok_or(CommandError::WrongType))
                 .transpose(),
         }
     }

@@ -199,7 +199,7 @@ impl Partition {
             field.is_some_and(|(kind, field)| {
                 !entry.is_stub()
                     && entry
-                        .fields(kind)
+                        .as_fields(kind)
                         .is_some_and(|it| it.value(field).is_none())
             })
         })

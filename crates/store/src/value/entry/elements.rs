@@ -270,7 +270,7 @@ impl Entry {
     }
 
     /// The value if it is a hash or set of this kind, with the members of a set as fields without values.
-    pub fn fields(&self, kind: Kind) -> Option<HashView<'_>> {
+    pub fn as_fields(&self, kind: Kind) -> Option<HashView<'_>> {
         debug_assert!(matches!(kind, Kind::Hash | Kind::Set));
         self.form_of(kind).map(HashView)
     }
