@@ -414,12 +414,13 @@ async function largeData(page) {
   await sees(page, "#keys", /[23],\d{3} keys found/);
   await enter(page, "Prefix or pattern", "large:*s*");
   await page.locator("#keys select").selectOption("list");
-  await page.reload();
   await settled(page);
-  assert.equal(await input(page, "Prefix or pattern").inputValue(), "large:*s*");
   // The first round ends at the match, if that is late enough in the order of the keys.
   if (await page.getByText("Scan more").count()) await press(page, "Scan more");
   await sees(page, "#keys", "1 key found. The scan is complete.");
+  await page.reload();
+  assert.equal(await input(page, "Prefix or pattern").inputValue(), "large:*s*");
+  assert.equal(await page.locator("#keys select").inputValue(), "list");
 
   for (let index = 0; index < 9; index++) await server(["RPUSH", "wide", ...Array(5).fill(String(index).repeat(400_000))]);
   await show(page, "wide", "Show 400 kB");
