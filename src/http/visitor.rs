@@ -134,7 +134,7 @@ impl Visitor {
     /// Returns whether the user may run a command. Unlike an attempt, asking does not enter `ACL LOG`.
     pub fn may_run(&self, request: &OwnedRequest) -> bool {
         let request = request.request();
-        table::lookup(request)
+        table::find(request)
             .is_ok_and(|it| permissions::is_allowed(&self.node, &self.session, it, request))
     }
 
