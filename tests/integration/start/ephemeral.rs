@@ -100,7 +100,7 @@ fn an_ephemeral_server_starts_empty_and_leaves_nothing() {
     let machine = Machine::new();
     for (program, words) in [
         ("coterie", &["--ephemeral", "yes"][..]),
-        ("redis-server", &UNSAVED),
+        ("redis-server", &UNSAVED[..]),
     ] {
         let mut server = machine.start(program, words);
         assert_eq!(server.count_run(), 1);
