@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use coterie_store::effect::Kind;
 use coterie_store::{
-    Attribute, ConsumerState, Entry, Fields, Group, GroupState, Idempotence, Pending, PendingState,
+    Attribute, ConsumerState, Entry, Fields, Group, GroupState, Idempotence, PendingState,
     Producers, StreamId, StreamMark, StreamView, encode_fields,
 };
 
@@ -24,9 +24,7 @@ const SAME_FIELDS: i64 = 2;
 /// Limits for a listpack of entries, Redis' defaults.
 const NODE_ENTRIES_MAX: usize = 100;
 const NODE_BYTES_MAX: usize = 4096;
-/// Consumer that owns the entries given back with `XNACK`. Here a pending entry always has an owner, and can be
-/// claimed.
-pub(crate) const NOBODY: &[u8] = b"";
+pub(crate) const NOBODY: &[u8] = PendingState::NOBODY;
 /// Written for a group if the number of entries that it has read is unknown.
 const UNKNOWN: u64 = u64::MAX;
 
@@ -213,14 +211,10 @@ fn group(
             let state = ConsumerState::default();
             add(reader, Attribute::Consumer(name, NOBODY), state.encode())?;
         }
-        for _ in 0..given_back {
+        for rank in 0..given_back {
             let id = StreamId::from_bytes(&reader.array::<16>()?);
-            let (delivered_ms, deliveries) = pending.remove(&id).ok_or(DecodeError::Malformed)?;
-            let state = PendingState {
-                consumer: NOBODY,
-                delivered_ms,
-                deliveries,
-            };
+            let (_, deliveries) = pending.remove(&id).ok_or(DecodeError::Malformed)?;
+            let state = PendingState::released(rank as u64, deliveries);
             add(reader, Attribute::Pending(name, id), state.encode())?;
         }
     }
@@ -379,11 +373,6 @@ fn put_producers(stream: StreamView<'_>, out: &mut Vec<u8>) {
     put_number(state.duplicates, out);
 }
 
-/// Whether a pending entry was given back with `XNACK`.
-pub(crate) fn is_released(pending: &Pending) -> bool {
-    pending.delivered_ms == 0 && pending.consumer() == NOBODY
-}
-
 fn put_id(id: StreamId, out: &mut Vec<u8>) {
     put_number(id.ms, out);
     put_number(id.sequence, out);
@@ -401,9 +390,9 @@ fn encode_group(group: &Group, format: StreamFormat, out: &mut Vec<u8>) {
     }
     for (id, pending) in group.pending() {
         out.extend_from_slice(&id.to_bytes());
-        out.extend_from_slice(&pending.delivered_ms.to_le_bytes());
+        out.extend_from_slice(&pending.state().delivery_time().to_le_bytes());
         put_number(pending.deliveries, out);
-        match has_releases && is_released(pending) {
+        match has_releases && pending.state().is_released() {
             true => released.push(*id),
             false => consumers.entry(pending.consumer()).or_default().1.push(*id),
         }
@@ -423,6 +412,7 @@ fn encode_group(group: &Group, format: StreamFormat, out: &mut Vec<u8>) {
         put_ids(&ids, out);
     }
     if has_releases {
+        released.sort_by_key(|id| group.pending()[id].delivered_ms);
         put_ids(&released, out);
     }
 }

@@ -4,7 +4,7 @@ use coterie_store::{Entry, Group, Idempotence, StreamView};
 use serde::{Deserialize, Serialize};
 
 use crate::kinds;
-use crate::stream::{NOBODY, is_released};
+use crate::stream::NOBODY;
 
 /// Each format holds what those before it do, and what it is named after.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -103,6 +103,6 @@ fn has_active_times(group: &Group) -> bool {
 fn has_releases(group: &Group) -> bool {
     group.consumer(NOBODY).is_some_and(|owner| {
         let mut pending = (owner.pending().iter()).filter_map(|id| group.pending().get(id));
-        owner.state().seen_ms == 0 || pending.any(is_released)
+        owner.state().seen_ms == 0 || pending.any(|it| it.state().is_released())
     })
 }

@@ -346,7 +346,7 @@ impl Delivery<'_> {
                 break;
             }
             count += 1;
-            let idle_ms = now_ms.saturating_sub(before.delivered_ms);
+            let idle_ms = now_ms.saturating_sub(before.state().delivery_time());
             write_claimed(reply, (id, fields), idle_ms, before.deliveries);
             let pending = PendingState {
                 consumer: self.consumer,

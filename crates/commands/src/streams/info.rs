@@ -237,7 +237,7 @@ fn write_full(
             reply.array(4);
             write_id(reply, *id);
             reply.bulk(pending.consumer());
-            reply.integer(pending.delivered_ms as i64);
+            reply.integer(pending.state().delivery_time() as i64);
             reply.integer(pending.deliveries as i64);
         }
         reply.bulk(b"consumers");
@@ -273,7 +273,7 @@ fn write_consumer(
     for (id, pending) in pending.filter_map(|id| Some((id, group.pending().get(id)?))) {
         reply.array(3);
         write_id(reply, *id);
-        reply.integer(pending.delivered_ms as i64);
+        reply.integer(pending.state().delivery_time() as i64);
         reply.integer(pending.deliveries as i64);
         written += 1;
     }

@@ -1,7 +1,6 @@
 //! `XNACK`: gives pending entries back to their group, for any consumer to claim.
 //!
-//! A pending entry always has an owner here. A released one belongs to a consumer without a name that was never seen,
-//! and was delivered at time 0, so it is idle for long enough for every claim. Replies leave that consumer out.
+//! A released entry belongs to a consumer without a name that was never seen. Replies leave that consumer out.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +13,13 @@ use super::change::Change;
 use super::group;
 use super::id::id;
 
-const NOBODY: &[u8] = b"";
+const NOBODY: &[u8] = PendingState::NOBODY;
 /// Number of deliveries of an entry that has failed for good. Counting stops there.
 const DELIVERIES_MAX: u64 = i64::MAX as u64;
 
 /// Whether a pending entry was given back.
 pub fn is_released(pending: &Pending) -> bool {
-    pending.delivered_ms == 0 && pending.consumer() == NOBODY
+    pending.state().is_released()
 }
 
 /// Returns the consumers of a group that clients see.
@@ -142,13 +141,14 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
     loader.load_ids(stream, release.ids.iter().copied())?;
     let mut released = BTreeMap::new();
     let mut count = 0;
-    for &id in &release.ids {
+    for (rank, &id) in (group.next_release_rank()..).zip(&release.ids) {
         // An id may be given more than once.
-        let before = released.get(&id).copied();
+        let before = released.get(&id).map(|it: &PendingState<'_>| it.deliveries);
         let before = before.or_else(|| Some(group.pending().get(&id)?.deliveries));
         let forced = || (release.force && stream.fields(id).is_some()).then_some(0);
         if let Some(before) = before.or_else(forced) {
-            released.insert(id, release.deliveries.unwrap_or((release.recount)(before)));
+            let deliveries = release.deliveries.unwrap_or((release.recount)(before));
+            released.insert(id, PendingState::released(rank, deliveries));
             count += 1;
         }
     }
@@ -156,12 +156,7 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
     if count > 0 && group.consumer(NOBODY).is_none() {
         change.consumer(name, NOBODY, &ConsumerState::default());
     }
-    for (id, deliveries) in released {
-        let state = PendingState {
-            consumer: NOBODY,
-            delivered_ms: 0,
-            deliveries,
-        };
+    for (id, state) in released {
         change.pending(name, id, &state);
     }
     change.make(call, key)?;

@@ -212,7 +212,7 @@ fn attribute_set(name: &[u8], value: &[u8]) -> Option<Event> {
             let state = PendingState::decode(value)?;
             let pairs = vec![
                 ("consumer", state.consumer.to_vec()),
-                ("delivery-time", number(state.delivered_ms)),
+                ("delivery-time", number(state.delivery_time())),
                 ("delivery-count", number(state.deliveries)),
             ];
             (EventType::PendingSet, pairs)

@@ -127,7 +127,7 @@ fn set(out: &mut About<'_>, stream: StreamView<'_>, name: &[u8], value: &[u8]) -
             load(stream.cold_with(id))?;
             stream.group(group).and(stream.fields(id))?;
             let state = PendingState::decode(value)?;
-            let (id, time) = (text(id), digits(state.delivered_ms));
+            let (id, time) = (text(id), digits(state.delivery_time()));
             let deliveries = digits(state.deliveries);
             let claim: [&[u8]; 4] = [group, state.consumer, b"0", &id];
             let options: [&[u8]; 6] = [

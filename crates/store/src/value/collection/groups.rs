@@ -56,6 +56,14 @@ impl Pending {
     pub fn consumer(&self) -> &[u8] {
         &self.consumer
     }
+
+    pub fn state(&self) -> PendingState<'_> {
+        PendingState {
+            consumer: &self.consumer,
+            delivered_ms: self.delivered_ms,
+            deliveries: self.deliveries,
+        }
+    }
 }
 
 impl Consumer {
@@ -88,6 +96,13 @@ impl Group {
     /// Times and IDs of the pending entries that were last delivered at or after a time, the oldest first.
     pub fn delivered_since(&self, since_ms: u64) -> impl Iterator<Item = (u64, StreamId)> {
         self.by_delivery.range((since_ms, StreamId::MIN)..).copied()
+    }
+
+    /// Returns the rank that puts an entry behind all that are [released](PendingState::released).
+    pub fn next_release_rank(&self) -> u64 {
+        let end = (PendingState::RELEASED_BEFORE_MS, StreamId::MIN);
+        let last = self.by_delivery.range(..end).next_back();
+        last.map_or(0, |(rank, _)| rank + 1)
     }
 
     /// Number of [`Group::consumers`].

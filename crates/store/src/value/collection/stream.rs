@@ -173,17 +173,48 @@ impl ConsumerState {
 }
 
 /// An entry that was delivered to a consumer but not acknowledged.
+///
+/// It always has an owner. One that was released with `XNACK` belongs to [`NOBODY`](Self::NOBODY), and counts as delivered long
+/// ago, so every claim takes it first. Those times are consecutive, which keeps released entries in the order of their release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PendingState<'a> {
     /// Name of the consumer.
     pub consumer: &'a [u8],
-    /// Time of the last delivery, Unix milliseconds.
+    /// Time of the last delivery, Unix milliseconds. Clients see [`delivery_time`](Self::delivery_time).
     pub delivered_ms: u64,
     /// Number of deliveries.
     pub deliveries: u64,
 }
 
 impl<'a> PendingState<'a> {
+    /// The owner of released entries.
+    pub const NOBODY: &'static [u8] = b"";
+    /// The times of released entries are below this one, which is in 1987.
+    pub(crate) const RELEASED_BEFORE_MS: u64 = 1 << 39;
+
+    /// Returns the state of a released entry that comes after those with a lower rank.
+    pub fn released(rank: u64, deliveries: u64) -> Self {
+        PendingState {
+            consumer: Self::NOBODY,
+            delivered_ms: rank.min(Self::RELEASED_BEFORE_MS - 1),
+            deliveries,
+        }
+    }
+
+    /// Returns whether it was given back with `XNACK`.
+    pub fn is_released(&self) -> bool {
+        self.consumer == Self::NOBODY && self.delivered_ms < Self::RELEASED_BEFORE_MS
+    }
+
+    /// Returns the time of the last delivery as Redis has it, which is 0 after a release.
+    pub fn delivery_time(&self) -> u64 {
+        if self.is_released() {
+            0
+        } else {
+            self.delivered_ms
+        }
+    }
+
     /// Encodes the value of [`Attribute::Pending`].
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.delivered_ms.to_be_bytes().to_vec();
