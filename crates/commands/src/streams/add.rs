@@ -22,10 +22,24 @@ const INCARNATION_BITS: u32 = 16;
 
 /// `XADD`: adds an entry and returns its id. Can also trim the stream.
 pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
+    let options = Options::parse(call.request, true)?;
+    if options.sender.is_some() && options.id.is_some() {
+        return Err(CommandError::line(
+            "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+        ));
+    }
+    add(call, &options)
+}
+
+/// The `XADD` of a Redis source, which has put the generated id beside `IDMP`. Such an entry is added in any case.
+pub fn xadd_of_source(call: &mut Call<'_, '_>) -> CommandResult {
+    add(call, &Options::parse(call.request, true)?)
+}
+
+fn add<'c>(call: &mut Call<'c, '_>, options: &Options<'c>) -> CommandResult {
     let request = call.request;
-    let options = Options::parse(request, true)?;
     let fields = request.skip(options.id_at + 1);
-    check(&options, fields)?;
+    check(options, fields)?;
     let now_ms = call.transaction.now_ms();
     let merges = call.transaction.is_eventually_consistent();
     let incarnation = merges.then(|| call.transaction.incarnation().0);
@@ -97,10 +111,6 @@ pub fn xadd(call: &mut Call<'_, '_>) -> CommandResult {
 /// Checks what does not depend on the stream.
 fn check(options: &Options<'_>, fields: Request<'_>) -> CommandResult {
     match options.id {
-        // A whole id passes, because Redis sends that to its replicas. Such an entry is added in any case.
-        Some(GivenId::Milliseconds(_)) if options.sender.is_some() => Err(CommandError::line(
-            "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
-        )),
         _ if fields.len() < 2 || !fields.len().is_multiple_of(2) => {
             Err(CommandError::Arity("xadd".into()))
         }

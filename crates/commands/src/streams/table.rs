@@ -4,6 +4,7 @@ use coterie_executor::spec::{
     Argument, Categories, CommandSpec, Find, Flags, Handler, KEY, KEYS, KeyFlags, KeySpec, Keys,
     block, command, integer, one_of, string, unix_time, word,
 };
+use coterie_feeds::redis_replication::dialect;
 
 use super::{add, claim, deliver, entries, pending, read, trim};
 
@@ -92,6 +93,14 @@ pub static COMMANDS: &[CommandSpec] = &[
         .keys(&[KeySpec::first(KeyFlags::UPDATES)])
         .complexity("O(log N) for each id, among N pending entries")
         .arguments(&[KEY, GROUP, IDS]),
+    command(dialect::XADD, -5, CommandSpec::NEW)
+        .handler(Handler::Data(add::xadd_of_source))
+        .summary("Applies an XADD of a source, which may have both IDMP and an id.")
+        .flags(&[Flags::GROWS, Flags::NOSCRIPT, Flags::INTERNAL])
+        .keys(&[KeySpec::first(KeyFlags::UPDATES)])
+        .group("stream")
+        .since("8.12.0")
+        .arguments(&[KEY, string("argument").multiple()]),
     command("xadd", -5, STREAM)
         .handler(Handler::Data(add::xadd))
         .summary("Adds an entry and returns its id; creates the stream if it is missing.")

@@ -1,4 +1,4 @@
-//! Rewrites the commands of modules that Redis replicates verbatim, but whose effect depends on its version or settings.
+//! Gives the commands of a Redis source the effect that they had there, where that depends on its role, version or settings.
 
 use coterie_base::redis_version::RedisVersion;
 use coterie_executor::node::Node;
@@ -9,6 +9,9 @@ pub const JSON_WRITE: &str = "coterie.sourcejson";
 pub const JSON_MSET: &str = "coterie.sourcejsonmset";
 /// The internal command with the effect of `CMS.INCRBY` in Redis 8.12. Its row is with those of the sketches.
 const CHECKED_INCRBY: &str = "coterie.checkedcmsincrby";
+
+/// The internal command for an `XADD` that may have both `IDMP` and an id, which a client's must not.
+pub const XADD: &str = "coterie.sourcexadd";
 
 /// The first preview of Redis 8.12, as a module's version.
 const NEWER_MODULES: u32 = 81_100;
@@ -101,6 +104,12 @@ impl Dialect {
             rest.iter().for_each(|word| translated.push(word));
             translated
         };
+        let is_sender = |word: &[u8]| {
+            word.eq_ignore_ascii_case(b"IDMP") || word.eq_ignore_ascii_case(b"IDMPAUTO")
+        };
+        if is(request, "XADD") && request.iter().skip(2).any(is_sender) {
+            return Some(with_head(&[XADD], request.skip(1)));
+        }
         if is(request, "CMS.INCRBY") {
             let mut increments = request.iter().skip(3).step_by(2);
             let is_checked = self.has_checked_counts || increments.any(|it| it.starts_with(b"-"));
