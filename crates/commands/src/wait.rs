@@ -1,6 +1,7 @@
 //! `WAIT` and `WAITAOF`: wait until a connection's writes are on other nodes or on the disk. `COTERIE.WAITREPLICAS`: until
 //! all writes are on Redis replicas.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -24,13 +25,18 @@ use tokio::time::{Instant, timeout_at};
 /// By how much another node's answer may come after the time limit.
 const ANSWER_MARGIN: Duration = Duration::from_millis(100);
 
+/// The number of copies that a script is told. It can't wait, and its own writes are nowhere until it ends.
+const UNCOMMITTED: i64 = 0;
+
 const TIPS: &[&str] = &["request_policy:all_shards", "response_policy:agg_min"];
 
 const REPLICAS: Argument = Argument::new("numreplicas", "integer");
 const TIMEOUT: Argument = Argument::new("timeout", "integer");
 
 /// Common properties of the commands that wait for writes.
-const WAITS: CommandSpec = CommandSpec::NEW.flags(&[Flags::NOSCRIPT]).group("generic");
+const WAITS: CommandSpec = CommandSpec::NEW
+    .flags(&[Flags::ENDS_BY_ITSELF])
+    .group("generic");
 
 /// The family's part of the command table.
 pub static COMMANDS: &[CommandSpec] = &[
@@ -57,7 +63,7 @@ pub static COMMANDS: &[CommandSpec] = &[
             "Waits until enough Redis replicas of this node have every write that the cluster has \
              acknowledged.",
         )
-        .flags(&[Flags::ADMIN, Flags::NO_MULTI])
+        .flags(&[Flags::ADMIN, Flags::NOSCRIPT, Flags::NO_MULTI])
         .databases(Databases::All)
         .secrets(Secrets::None)
         .group("server")
@@ -79,6 +85,9 @@ fn wait(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> {
     // For Redis, a negative number is reached already.
     let wanted = parse_i64(call.request.arg(1)).ok_or(CommandError::NotInteger)?;
     let deadline = deadline(call, 2)?;
+    if call.session.request.is_in_script {
+        return Ok(call.defer(ready(Ok(())), |reply, ()| reply.integer(UNCOMMITTED)));
+    }
     let (node, resp, offset) = (call.node.clone(), call.session.origin.resp, written(call));
     let wanted = usize::try_from(wanted).unwrap_or(0);
     let elsewhere = elsewhere(call);
@@ -107,6 +116,12 @@ fn wait_for_disks(call: &mut Control<'_, '_>) -> Result<Deferred, CommandError> 
     let wanted = parse_i64(call.request.arg(2)).ok_or(CommandError::NotPositive)?;
     let wanted = usize::try_from(wanted).map_err(|_| CommandError::NotPositive)?;
     let deadline = deadline(call, 3)?;
+    if call.session.request.is_in_script {
+        return Ok(call.defer(ready(Ok(())), |reply, ()| {
+            reply.array(2);
+            (0..2).for_each(|_| reply.integer(UNCOMMITTED));
+        }));
+    }
     let (node, resp, offset) = (call.node.clone(), call.session.origin.resp, written(call));
     let elsewhere = elsewhere(call);
     Ok(Box::pin(async move {

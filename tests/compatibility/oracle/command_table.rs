@@ -37,7 +37,7 @@ const INTENDED: &[(&[&str], &[&str], &str)] = &[
     (
         &["wait", "waitaof"],
         &["flags", "ACL categories"],
-        "scripts can't call them, and users without @blocking keep them",
+        "users without @blocking keep them",
     ),
 ];
 

@@ -145,10 +145,12 @@ impl Host for TransactionHost<'_, '_> {
         let before = std::mem::replace(&mut self.transaction.session().origin.resp, resp);
         let may_go_on = || (self.may_go_on)().is_ok();
         let start = out.len();
+        self.transaction.session().request.is_in_script = true;
         let ran = self
             .transaction
             .run_to_end(command, request, &may_go_on, out);
-        self.transaction.session().origin.resp = before;
+        let session = self.transaction.session();
+        (session.origin.resp, session.request.is_in_script) = (before, false);
         if let Err(error) = ran {
             IS_MOVING.set(!matches!(error, CommandError::NoRoom(..)));
             self.given_up = Some(error);

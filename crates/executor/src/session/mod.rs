@@ -97,6 +97,8 @@ pub struct RequestState {
     pub refusals: u16,
     /// Whether it accepts stale data, but this replica may have uncommitted changes.
     pub needs_latest: bool,
+    /// Whether a script has called the command that is being executed.
+    pub is_in_script: bool,
     /// Whether it is a script that monitors have seen.
     pub is_shown: bool,
     /// Whether an earlier attempt has come past the command of its script or transaction that is being admitted.
