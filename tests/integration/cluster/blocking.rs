@@ -212,6 +212,25 @@ fn with_one_leader() -> (Cluster, usize) {
 }
 
 #[test]
+fn a_client_counts_as_blocked_once_the_leader_has_queued_it() {
+    let (cluster, leader) = with_one_leader();
+    let [mut control, mut client] = [0; 2].map(|_| cluster.client((leader + 1) % 3));
+    cluster.stop(leader);
+    send(&mut client, "BLPOP key 0");
+    wait_until("the request has left", || {
+        control.run("CLIENT LIST").text().contains("cmd=blpop")
+    });
+    // Whoever saw it blocked could replace the key before the request arrives, which would then get `WRONGTYPE`.
+    assert_eq!(blocked(&mut control), 0);
+    cluster.cont(leader);
+    wait_until("the client waits", || blocked(&mut control) == 1);
+    for line in ["SET key text", "DEL key", "RPUSH key element"] {
+        control.run(line);
+    }
+    assert_eq!(texts(&client.read()), ["key", "element"]);
+}
+
+#[test]
 fn a_pipeline_at_the_leader_does_not_overtake_the_clients_that_it_wakes() {
     let (cluster, leader) = with_one_leader();
     let mut client = cluster.client(leader);

@@ -122,6 +122,7 @@ pub async fn wait_there(parked: &Parked, peer: &Arc<Peer>, epoch: Epoch) -> Opti
             Tried::Lost => return None,
             Tried::Parked(timeout) => timeout,
         };
+        parked.set_unqueued(false);
         let deadline = parked.deadline(timeout);
         let _counted = deadline.map(|_| parked.node.statistics.limited_waits.enter());
         loop {

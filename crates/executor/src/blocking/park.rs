@@ -71,8 +71,10 @@ pub fn park_elsewhere(
 ) -> Deferred {
     let origin = session.origin.clone();
     let client = Parked::new(node.clone(), origin, request.into(), Instant::now());
+    client.set_unqueued(true);
     Box::pin(async move {
         let ended = wait_there(&client, &peer, epoch).await;
+        client.set_unqueued(false);
         client.finish(ended).await
     })
 }
@@ -187,6 +189,10 @@ impl Parked {
             }
             Placed::Elsewhere(peer, epoch) => wait_there(self, &peer, epoch).await,
         }
+    }
+
+    pub(super) fn set_unqueued(&self, is_unqueued: bool) {
+        (self.origin.client).change_details(|it| it.is_unqueued = is_unqueued);
     }
 
     /// Returns its request.

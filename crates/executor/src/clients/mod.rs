@@ -124,6 +124,8 @@ pub struct ClientDetails {
     pub watched: usize,
     /// Whether it waits, because of `CLIENT PAUSE` or for any other reason.
     pub blocked: bool,
+    /// Whether its blocking request is on its way to another node, which has not yet put it in a queue.
+    pub is_unqueued: bool,
     /// Whether a long command of it runs on another thread.
     pub is_busy: bool,
     /// Number of channels, patterns and shard channels that it is subscribed to, in the order of
@@ -134,6 +136,12 @@ pub struct ClientDetails {
 }
 
 impl ClientDetails {
+    /// Returns whether others see it as blocked. They may rely on it being served by their next write.
+    #[inline]
+    pub(crate) fn is_shown_blocked(&self) -> bool {
+        self.blocked && !self.is_unqueued
+    }
+
     /// Names the client. An empty name removes it.
     pub fn set_name(&mut self, name: &[u8]) {
         (self.name, self.sender) = (name.to_vec(), None);
@@ -230,6 +238,7 @@ impl Client {
                 queued: None,
                 watched: 0,
                 blocked: false,
+                is_unqueued: false,
                 is_busy: false,
                 listens_to: [0; 3],
                 sender: None,

@@ -17,7 +17,7 @@ impl States {
     #[inline]
     pub fn of(details: &ClientDetails) -> Self {
         States([
-            details.blocked,
+            details.is_shown_blocked(),
             details.listens_to != [0; 3],
             details.watched > 0,
         ])

@@ -112,7 +112,7 @@ pub fn flags(client: &Client, details: &ClientDetails, mode: Option<&Mode>) -> S
         ('S', details.is_replica),
         ('P', details.listens_to != [0; 3]),
         ('x', details.queued.is_some()),
-        ('b', details.blocked),
+        ('b', details.is_shown_blocked()),
         ('t', mode.is_some()),
         ('R', mode.is_some_and(|mode| mode.is_broken)),
         ('B', mode.is_some_and(|mode| mode.broadcast)),
