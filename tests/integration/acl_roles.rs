@@ -78,7 +78,11 @@ fn roles_and_commands_that_this_server_lacks_are_loaded_and_saved() {
     let text = "user bob on nopass role=app\nrole app ~* +@all -@pathhash -phset -bless|set -backup -del\n\
         user eve on nopass ~* +@pathhash +phget +bless +acl|digest\n";
     let files = [("data/users.acl", text)];
-    let process = Process::start("--port {port} --dir data --aclfile users.acl", &files, "");
+    let process = Process::start(
+        "--port {port} --dir data --aclfile data/users.acl",
+        &files,
+        "",
+    );
     let connect = || process.connect().expect("it answers");
     let (mut admin, mut bob) = (connect(), logged_in(connect(), "bob"));
     bob.expect_ok("SET a 1");

@@ -81,7 +81,10 @@ fn check(client: &mut Connection, lines: &str) {
             Some((request, "-WRONGTYPE")) => {
                 assert!(client.run(request).is_error("WRONGTYPE"), "{line}")
             }
-            Some((request, reply)) => assert_eq!(client.run(request).to_string(), reply, "{line}"),
+            Some((request, reply)) => {
+                let shown = client.run(request).to_string().replace("\\'", "'");
+                assert_eq!(shown, reply, "{line}")
+            }
             None => assert!(!client.run(line).is_error(""), "{line}"),
         }
     }

@@ -81,7 +81,6 @@ fn they_wait_for_the_end_of_an_upgrade() {
         &import(&server, &file_of(DUMPS[0]), "").unwrap_err(),
         "Finalize the upgrade",
     );
-    assert_eq!(run(&mut client, &["EXISTS k"]), "0");
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn check_commands(client: &mut Connection) {
     for (line, reply) in [
         ("BITPOS a 1", "9"),
         ("MGET s o", "xy xy"),
-        ("BITFIELD n GET u8 0", "133"),
+        ("BITFIELD_RO n GET u8 0", "133"),
         ("HMGET h f g", "1 2"),
         ("ZRANGE z 0 -1", "b"),
         ("ZRANGE y 0 -1 WITHSCORES", "a 1 c 3"),

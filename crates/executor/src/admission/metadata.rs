@@ -2,6 +2,8 @@
 
 use coterie_protocol::DatabaseId;
 
+use coterie_protocol::internal::Capability;
+
 use super::Source;
 use super::permissions::database_of;
 use crate::CommandError;
@@ -52,6 +54,16 @@ pub(super) fn check(
 }
 
 impl Node {
+    /// Refuses a request that needs a capability which the cluster version lacks.
+    pub fn require(&self, capability: Capability) -> Result<(), CommandError> {
+        if self.may_write(capability) {
+            return Ok(());
+        }
+        Err(CommandError::err(
+            "The previous version of Coterie does not have this feature. Finalize the upgrade first",
+        ))
+    }
+
     /// Refuses a request that is no command, and so passes no admission, while this node knows its users to be stale.
     pub fn check_users(&self) -> Result<(), CommandError> {
         match self.metadata_state() {

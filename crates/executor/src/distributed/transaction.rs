@@ -95,7 +95,7 @@ impl Program {
                 continue;
             }
             let statement = Statement::new(request.into(), database, resp)?;
-            if statement.spec.name == CONDITION_COMMAND {
+            if request.name() == CONDITION_COMMAND.as_bytes() {
                 conditions.push(statement);
                 continue;
             }

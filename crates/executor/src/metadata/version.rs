@@ -8,7 +8,6 @@ use coterie_protocol::internal::Capability;
 
 use super::agreed_value::{AgreedValue, Importance};
 use crate::node::Node;
-use crate::{CommandError, CommandResult};
 
 #[derive(Default)]
 struct InForce(Mutex<Option<Finalized>>);
@@ -46,15 +45,5 @@ impl Node {
     /// Returns whether data that needs a capability may be stored: the upgrade that brought it is finalized.
     pub fn may_write(&self, capability: Capability) -> bool {
         self.engine.may_write(capability)
-    }
-
-    /// Refuses a request that needs a capability which the cluster version lacks.
-    pub fn require(&self, capability: Capability) -> CommandResult {
-        if self.may_write(capability) {
-            return Ok(());
-        }
-        Err(CommandError::err(
-            "The previous version of Coterie does not have this feature. Finalize the upgrade first",
-        ))
     }
 }

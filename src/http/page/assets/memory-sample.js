@@ -73,7 +73,7 @@ function scope({ total, isComplete, sizes, errors }) {
   const caveat = "A sample misses rare large keys, so the totals may be far too low. 'coterie-ctl keys big' measures all keys.";
   const [reason] = errors.values();
   return [
-    note(`${extent}${counted(isComplete ? count : total, "key")}. Sizes are those of one copy in memory, without values on disk.`),
+    note(`${extent}${counted(isComplete ? count : total, "key")}. Sizes are those of one copy, and include what is on disk.`),
     isComplete ? "" : element("p", "warn", caveat),
     reason ? element("p", "warn", `${counted(errors.size, "key")} could not be measured: ${shown(reason)}`) : "",
   ];

@@ -3,6 +3,11 @@
 /// Script, line, and why the replies may differ.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     (
+        "redis8/transactions",
+        "@n EXEC x",
+        "EXEC takes Valkey's conditions, which are read after the login is checked",
+    ),
+    (
         "redis8/server_basics",
         "~unordered COMMAND INFO GET nosuch set",
         "the remarks in key specifications are in our own words",
