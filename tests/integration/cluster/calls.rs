@@ -132,11 +132,12 @@ fn outbound_replication_keeps_its_bytes_and_understands_requests_without_their_l
     let endpoint = &SOURCE.endpoint;
     let again = |bytes: &[u8]| endpoint.body(&(endpoint.decode_request)(bytes).unwrap());
     // Whole keys, a piece, and a cut with a copy.
-    for request in [&[7, 3, 9][..], &[7, 3, 9, 1], &[7, 1, 1, 9, 1, 1, 2, 3]] {
+    for request in [&[7, 3, 9][..], &[7, 3, 9, 1], &[7, 1, 1, 9, 1, 1, 2, 3, 1]] {
         assert_eq!(again(request), request);
     }
-    assert_eq!(again(&[7, 1, 1, 9, 1, 1]), [7, 1, 1, 9, 1, 1, 0, 0]);
-    assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2]), [7, 1, 1, 9, 1, 1, 2, 0]);
+    assert_eq!(again(&[7, 1, 1, 9, 1, 1]), [7, 1, 1, 9, 1, 1, 0, 0, 0]);
+    assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2]), [7, 1, 1, 9, 1, 1, 2, 0, 0]);
+    assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2, 3]), [7, 1, 1, 9, 1, 1, 2, 3, 0]);
 
     let bytes = [0, 0, 1, b'x', 1, 5, 6, 7, 1, 0, 1, 0, 0];
     let reply = (endpoint.decode_reply)(&bytes.to_vec().into()).unwrap();
