@@ -12,8 +12,8 @@ use super::{Frame, FrameError, PREAMBLE, Scan, frame};
 
 /// Least buffer space that is reserved for one read.
 const READ_BYTES_MIN: usize = 16 << 10;
-/// Most buffer space that is reserved for one read.
-const READ_BYTES_MAX: usize = 1 << 20;
+/// Largest frame whose buffer is kept for the next ones.
+const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// Progress on the receiving half of a connection.
 #[derive(Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl FrameDecoder {
             Scan::Complete(frame) => {
                 let mut body = buffer.split_to(frame.length).freeze();
                 body.advance(frame::HEADER);
-                if frame.length > READ_BYTES_MAX {
+                if frame.length > KEPT_BYTES_MAX {
                     // The data that follows must not keep the memory of a large frame allocated.
                     *buffer = BytesMut::from(&buffer[..]);
                 }
@@ -87,12 +87,22 @@ impl FrameDecoder {
                 Ok(Some(Event::Partial(missing)))
             }
             Scan::Incomplete(missing) => {
-                // The buffer grows with what has arrived, not with what the peer announces.
-                let trusted = missing.min(buffer.len());
-                buffer.reserve(trusted.clamp(READ_BYTES_MIN, READ_BYTES_MAX));
+                make_room(buffer, missing);
                 Ok(None)
             }
         }
+    }
+}
+
+/// Makes room for the next read of a frame. The buffer grows with what has arrived, not with what the peer announces.
+fn make_room(buffer: &mut BytesMut, missing: usize) {
+    if buffer.len() < READ_BYTES_MIN {
+        buffer.reserve(READ_BYTES_MIN);
+    } else if buffer.capacity() - buffer.len() < missing.min(READ_BYTES_MIN) {
+        // `reserve` would double it even for the last bytes of the frame.
+        let mut bytes = Vec::from(std::mem::take(buffer));
+        bytes.reserve_exact(missing.min(bytes.len()) + READ_BYTES_MIN);
+        *buffer = Bytes::from(bytes).into();
     }
 }
 
@@ -163,6 +173,20 @@ mod tests {
         let (events, buffer) = read(&bytes, 1).unwrap();
         assert_eq!(events.last(), Some(&Event::Partial(60 << 20)));
         assert!(buffer.capacity() <= 4 * READ_BYTES_MIN);
+    }
+
+    #[test]
+    fn a_large_frame_takes_little_more_than_its_length() {
+        for length in [100_000, 600_000, 1_320_000] {
+            let mut bytes = PREAMBLE.to_vec();
+            frame::encode(Kind::Send, 1, 0, &vec![0; length], &mut bytes);
+            let (_, buffer) = read(&bytes[..bytes.len() - 1], 1000).unwrap();
+            let spare = buffer.capacity() - buffer.len();
+            assert!(
+                (1..=2 * READ_BYTES_MIN).contains(&spare),
+                "{length} {spare}"
+            );
+        }
     }
 
     #[test]
