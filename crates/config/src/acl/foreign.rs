@@ -8,11 +8,9 @@ pub const NEWER: &str = "client|import-source cluster|cancelslotmigrations clust
 
 /// The same for those that Redis 8.12 with its modules and Valkey 9.2 have added. The last release refuses these names.
 pub const NEWEST: &str = "acl|digest backup backup|abort backup|cleanup backup|help backup|list backup|seal backup|start \
-    backup|status bitconvert bitrangeintarray bitroarop bless bless|clear bless|get bless|scan bless|set blmovem bzmove \
-    config|info himport himport|discard himport|discardall himport|prepare himport|set lmovem phdel phget phgetall phmget \
-    phmset phpathcount phpathdel phpathexists phpathscan phprefixes phscan phset saddex sdiffcard sexpire sexpireat \
-    sexpiretime sflush spersist spexpire spexpireat spexpiretime spttl sttl sunioncard ts.nrange ts.nrevrange ts.querylabels \
-    ts.read zmove zmovemember";
+    backup|status bitconvert bitroarop bless bless|clear bless|get bless|scan bless|set config|info himport himport|discard \
+    himport|discardall himport|prepare himport|set phdel phget phgetall phmget phmset phpathcount phpathdel phpathexists \
+    phpathscan phprefixes phscan phset sflush ts.nrange ts.nrevrange ts.querylabels ts.read";
 
 /// Categories that have no command of this server. The last release refuses them, too.
 pub const CATEGORIES: &[&str] = &["pathhash"];
