@@ -137,7 +137,10 @@ fn outbound_replication_keeps_its_bytes_and_understands_requests_without_their_l
     }
     assert_eq!(again(&[7, 1, 1, 9, 1, 1]), [7, 1, 1, 9, 1, 1, 0, 0, 0]);
     assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2]), [7, 1, 1, 9, 1, 1, 2, 0, 0]);
-    assert_eq!(again(&[7, 1, 1, 9, 1, 1, 2, 3]), [7, 1, 1, 9, 1, 1, 2, 3, 0]);
+    assert_eq!(
+        again(&[7, 1, 1, 9, 1, 1, 2, 3]),
+        [7, 1, 1, 9, 1, 1, 2, 3, 0]
+    );
 
     let bytes = [0, 0, 1, b'x', 1, 5, 6, 7, 1, 0, 1, 0, 0];
     let reply = (endpoint.decode_reply)(&bytes.to_vec().into()).unwrap();

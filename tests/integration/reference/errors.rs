@@ -20,7 +20,8 @@ const CONTEXTS: &[&str] = &[
 ];
 /// Words in capitals that begin other messages in those places.
 const NOT_CODES: &[&str] = &[
-    "ACL", "BLESS", "CLIENT", "CONFIG", "DUMP", "EOF", "EPSILON", "HOTKEYS", "PRI", "RDB", "TLS", "WAL",
+    "ACL", "BLESS", "CLIENT", "CONFIG", "DUMP", "EOF", "EPSILON", "HOTKEYS", "PRI", "RDB", "TLS",
+    "WAL",
 ];
 
 fn is_code(word: &&str) -> bool {
