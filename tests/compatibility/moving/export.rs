@@ -94,7 +94,7 @@ fn each_server_loads_values_that_were_written_in_parts() {
     ] {
         let report = load(server.port(), reader, program, client);
         assert_eq!(
-            report.contains("2 hash fields were written without"),
+            report.contains("2 set members or hash fields were written without"),
             reader == "7"
         );
     }

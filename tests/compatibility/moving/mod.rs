@@ -15,5 +15,5 @@ mod migrate;
 mod modules;
 mod pieces;
 mod replicas;
-mod specimen;
+pub mod specimen;
 mod versions;

@@ -92,8 +92,8 @@ fn expired_receipts_free_their_memory() {
     let mut client = server.connect();
     let mut usage_after = |producers: std::ops::Range<u32>| {
         for number in producers {
-            let reply = client.run(&format!("XADD s MAXLEN 1 IDMP p{number} a {number} f v"));
-            assert_eq!(reply.text(), format!("{number}-0"));
+            client.run(&format!("XADD s MAXLEN 1 {number} f v"));
+            client.expect_ok(&format!("XIDMPRECORD s p{number} a {number}-0"));
         }
         client.run("MEMORY USAGE s").integer().expect("a size")
     };

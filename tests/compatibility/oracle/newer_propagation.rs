@@ -1,8 +1,8 @@
 //! The commands that Redis 8 and Valkey log, and so send to replicas, make the same data here.
 
-use std::fs;
+use coterie_harness::{Options, Program, Reply, Server, wait_until};
 
-use coterie_harness::{Connection, Options, Program, Protocol, Reply, Server, wait_until};
+use crate::moving::specimen::import;
 
 /// Commands that both servers rewrite before they pass them on.
 const COMMON: &[&str] = &[
@@ -61,25 +61,6 @@ const READS: &[&str] = &[
     "XLEN trimmed",
 ];
 
-/// Sends the commands in the append-only files of a server.
-fn replay(source: &Server, client: &mut Connection) {
-    let folder = source.dir().join("appendonlydir");
-    let manifest =
-        fs::read_to_string(folder.join("appendonly.aof.manifest")).expect("the manifest");
-    for line in manifest.lines().filter(|line| !line.contains("type h")) {
-        let name = line.split(' ').nth(1).expect("a file name");
-        let bytes = fs::read(folder.join(name)).expect("the file");
-        let mut rest = &bytes[..];
-        while let Some((command, length)) = Reply::decode(Protocol::Resp2, rest).expect("a command")
-        {
-            let words = command.items();
-            let reply = client.call(&words.iter().filter_map(Reply::bytes).collect::<Vec<_>>());
-            assert!(!matches!(reply, Reply::Error(_)), "{command}: {reply}");
-            rest = &rest[length..];
-        }
-    }
-}
-
 /// Replays the commands as they were appended, and as a rewrite has them. `repeated` must change nothing.
 fn compare(program: Program, own: &[&str], repeated: &[&str]) {
     let options = Options::new(program).flag("appendonly", "yes");
@@ -100,7 +81,8 @@ fn compare(program: Program, own: &[&str], repeated: &[&str]) {
         }
         let subject = Server::subject();
         let mut ours = subject.connect();
-        replay(&source, &mut ours);
+        let (code, output) = import(&source.dir().join("appendonlydir"), &[], subject.port());
+        assert_eq!(code, 0, "{output}");
         for line in repeated.iter().chain(READS) {
             assert_eq!(
                 ours.run(line),
