@@ -114,7 +114,8 @@ proptest! {
 fn commands() -> Vec<u8> {
     let lines = "MULTI|SELECT 0|BITCONVERT a|SETBIT a 9 1|EXEC|SET s x|MULTI|BITCONVERT s|BITFIELD s SET u8 8 121|EXEC|\
         BITOP OR o a s|SET t z|BITROAROP NOT n t|BLESS SET a NO-EVICT|BLESS CLEAR a NO-EVICT|ZADD z 1 a 2 b 3 c|\
-        ZMOVE z y MAX COUNT 1|ZMOVEMEMBER z y MEMBERS 1 a|RPUSH l 1 2 3|LMOVEM l m LEFT LEFT EXACTLY 2 OBO|LMOVE l m LEFT RIGHT";
+        ZMOVE z y MAX COUNT 1|ZMOVEMEMBER z y MEMBERS 1 a|RPUSH l 1 2 3|LMOVEM l m LEFT LEFT EXACTLY 2 OBO|LMOVE l m LEFT RIGHT|\
+        SADDEX z1 PXAT 4000000000000 MEMBERS 2 a b|SMOVE z1 y1 a|SMOVE z1 y2 b";
     let mut commands = encode(&Vec::from_iter(lines.split('|')));
     remote::encode(
         &[&b"RESTORE"[..], b"h", b"0", IMPORTED, b"REPLACE"],
@@ -132,7 +133,9 @@ fn check_commands(client: &mut Connection) {
         ("ZRANGE z 0 -1", "b"),
         ("ZRANGE y 0 -1 WITHSCORES", "a 1 c 3"),
         ("LRANGE m 0 -1", "2 1 3"),
-        ("EXISTS l", "0"),
+        ("EXISTS l z1", "0"),
+        ("SEXPIRETIME y1 MEMBERS 1 a", "4000000000"),
+        ("SEXPIRETIME y2 MEMBERS 1 b", "4000000000"),
     ] {
         assert_eq!(run(client, &[line]), reply, "{line}");
     }

@@ -42,7 +42,7 @@ pub(crate) async fn apply(
     let takes_elements = (spec.key_specs.first()).is_some_and(|it| it.flags == KeyFlags::TAKES)
         && spec
             .categories
-            .intersects(Categories::LIST | Categories::SORTED_SET);
+            .intersects(Categories::LIST | Categories::SET | Categories::SORTED_SET);
     if takes_elements
         || spec.categories.contains(Categories::TIMESERIES)
         || name.starts_with(b"rename") && steps.is_series(request.arg(1)).await?
@@ -54,13 +54,6 @@ pub(crate) async fn apply(
             .map(drop);
     }
     match (&name[..], &arguments[..]) {
-        (b"smove", [from, to, member]) => {
-            steps.run(&[b"SADD", to, member], Repeat::Any).await?;
-            steps
-                .run(&[b"SREM", from, member], Repeat::Any)
-                .await
-                .map(drop)
-        }
         (b"rename" | b"renamenx", [from, to]) => {
             steps.write(to, &steps.read(from).await?).await?;
             steps.run(&[b"DEL", from], Repeat::Any).await.map(drop)
