@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use coterie_executor::{Call, CommandError, CommandResult};
 use coterie_protocol::Request;
+use coterie_protocol::internal::Capability;
 use coterie_protocol::text::parse_i64;
 use coterie_store::{Consumer, ConsumerState, Group, Pending, PendingState, StreamId};
 
@@ -135,6 +136,8 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
     let request = call.request;
     let (key, name) = (request.arg(1), request.arg(2));
     let loader = call.loader();
+    // A node of the last release takes an entry with a rank for one that a consumer has.
+    let is_ranked = call.node.may_write(Capability::NewerRedis);
     let (stream, group) = group(call.transaction, call.database, key, name)?;
     let release = Release::parse(request)?;
     // Both `FORCE` and outbound replication to Redis ask whether the entries exist.
@@ -148,6 +151,7 @@ pub fn xnack(call: &mut Call<'_, '_>) -> CommandResult {
         let forced = || (release.force && stream.fields(id).is_some()).then_some(0);
         if let Some(before) = before.or_else(forced) {
             let deliveries = release.deliveries.unwrap_or((release.recount)(before));
+            let rank = if is_ranked { rank } else { 0 };
             released.insert(id, PendingState::released(rank, deliveries));
             count += 1;
         }
