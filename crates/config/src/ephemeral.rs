@@ -30,6 +30,7 @@ impl Config {
         has_redis_name()
             && redis_files::are_turned_off(self)
             && self.stated("ephemeral").is_none()
+            && self.stated("durability").is_none_or(|it| it != "always")
             && !self.has_cluster_settings()
             && wal::is_unused(&self.dir)
             && !redis_files::exist(self)
@@ -76,7 +77,7 @@ impl Config {
     #[doc(hidden)]
     pub fn snapshot_directory(&self) -> PathBuf {
         match &self.origin.replaced {
-            Some(it) if !it.ephemeral && it.dir == Config::default().dir => ".".into(),
+            Some(it) if !it.ephemeral && self.stated("dir").is_none() => ".".into(),
             Some(it) if !it.ephemeral => it.dir.clone(),
             _ => self.dir.clone(),
         }

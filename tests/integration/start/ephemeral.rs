@@ -141,6 +141,7 @@ fn the_settings_of_redis_lose_no_data_that_is_meant_to_last() {
         ("redis-server", vec!["--save", ""]),
         ("redis-server", with(&["--save", "60", "1"])),
         ("redis-server", with(&["--ephemeral", "no"])),
+        ("redis-server", with(&["--durability", "always"])),
         ("redis-server", with(&["--cluster-enabled", "yes"])),
     ] {
         let machine = Machine::new();
@@ -181,4 +182,9 @@ fn in_the_place_of_redis_it_saves_on_request() {
     server.stop();
     let mut server = machine.start("redis-server", &["redis.conf"]);
     assert_eq!(server.count_run(), 2);
+
+    let words = [&UNSAVED[..], &["--dir", "missing"]].concat();
+    let mut server = machine.start("redis-server", &words);
+    server.client.expect_ok("SAVE");
+    assert!(machine.path("work/missing/dump.rdb").exists());
 }

@@ -229,6 +229,8 @@ fn partial(path: &Path) -> PathBuf {
 
 /// Creates the file that will replace another. Whoever may read that one may read this one.
 fn create_partial(path: &Path) -> io::Result<File> {
+    // An ephemeral server has not created `dir`.
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
     let file = durable::create(&partial(path), Readers::Usual)?;
     if let Ok(metadata) = fs::metadata(path) {
         file.set_permissions(metadata.permissions())?;
