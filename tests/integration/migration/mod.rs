@@ -1,8 +1,8 @@
 //! Migration from and to servers that no package provides: later ones, and those with old modules or search modules.
 
 mod definitions;
-mod expiring_members;
 mod dialects;
+mod expiring_members;
 mod formats;
 mod large_values;
 mod later_files;

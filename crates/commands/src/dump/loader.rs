@@ -7,14 +7,14 @@ use coterie_engine::{Moment, Scope, Transaction};
 use coterie_executor::call::bytes_max;
 use coterie_executor::node::Node;
 use coterie_protocol::{DatabaseId, Incarnation, PartitionId};
-use coterie_rdb::file::{FileError, Item, Key};
 use coterie_rdb::exact;
+use coterie_rdb::file::{FileError, Item, Key};
 use coterie_store::effect::{Effect, StringEncoding};
 use coterie_store::partition::pinned::UnreadableKey;
 use coterie_store::{PREFETCH_KEYS, Prefetch};
 
-use super::capability_of;
 use super::append::{Continuation, Mismatch, module_effect};
+use super::capability_of;
 use super::kept;
 use crate::keys::Copied;
 

@@ -208,8 +208,9 @@ fn capability_of(value: &AnyValue) -> Option<Capability> {
             kind: Kind::Set,
             elements,
             ..
-        }) => (elements.iter().any(|(_, _, until)| until.is_some()))
-            .then_some(Capability::NewerRedis),
+        }) => {
+            (elements.iter().any(|(_, _, until)| until.is_some())).then_some(Capability::NewerRedis)
+        }
         AnyValue::Core(_) => None,
     }
 }
