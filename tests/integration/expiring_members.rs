@@ -204,6 +204,8 @@ fn members_expire_across_partitions_and_where_replicas_merge() {
         SPEXPIRETIME d MEMBERS 1 1 => [:4000000000000]
         SELECT 1",
     );
+    // Otherwise a command can miss the one before it, which another replica may have executed.
+    client.expect_ok("COTERIE.CONSISTENCY WRITE all");
     check(client, &REPLIES.replace('@', "{tag}"));
     expire(client, "{tag}t", "x");
     cluster.wait_until_replicas_agree(3);
