@@ -6,12 +6,12 @@ use coterie_executor::cold::pages::Loader;
 use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::text::parse_i64;
 use coterie_protocol::{ReplyWriter, Request};
-use coterie_store::{Fields, Group, PendingState, StreamId, StreamView};
+use coterie_store::{Fields, Group, Pending, PendingState, StreamId, StreamView};
 
 use super::change::Change;
 use super::consumer::{Attempt, Received};
 use super::id::{first_of_range, id};
-use super::release::delivered_again;
+use super::release::{delivered_again, is_released};
 use super::reply::{write_entry, write_id};
 use super::{c_text, group, integer};
 
@@ -48,6 +48,11 @@ impl Terms {
     fn is_idle(&self, delivered_ms: u64) -> bool {
         let idle_ms = self.now_ms as i64 - delivered_ms as i64;
         self.min_idle_ms == 0 || idle_ms >= self.min_idle_ms
+    }
+
+    /// Returns whether a pending entry may be claimed. One that was given back always may.
+    fn admits(&self, pending: &Pending) -> bool {
+        is_released(pending) || self.is_idle(pending.delivered_ms)
     }
 
     /// Returns a number of deliveries after the claim.
@@ -223,11 +228,10 @@ impl Claim {
         };
         for &id in &self.ids {
             // An id may be given more than once.
-            let known = claimed.changed.get(&id).copied();
-            let known = known.unwrap_or_else(|| {
-                let pending = group.pending().get(&id)?;
-                Some((pending.delivered_ms, pending.deliveries))
-            });
+            let known = match claimed.changed.get(&id) {
+                Some(state) => state.map(|(at_ms, deliveries)| (terms.is_idle(at_ms), deliveries)),
+                None => (group.pending().get(&id)).map(|it| (terms.admits(it), it.deliveries)),
+            };
             let Some(fields) = stream.fields(id) else {
                 if known.is_some() {
                     claimed.changed.insert(id, None);
@@ -235,8 +239,8 @@ impl Claim {
                 continue;
             };
             let before = match known {
-                Some((delivered_ms, _)) if !terms.is_idle(delivered_ms) => continue,
-                Some((_, deliveries)) => deliveries,
+                Some((false, _)) => continue,
+                Some((true, deliveries)) => deliveries,
                 // An entry that was not pending counts as delivered once before.
                 None if terms.force => 1,
                 None => continue,
@@ -341,7 +345,7 @@ impl Walk<'_> {
                 deleted.push(id);
                 continue;
             };
-            if !self.terms.is_idle(state.delivered_ms) {
+            if !self.terms.admits(state) {
                 continue;
             }
             let next = PendingState {
