@@ -22,6 +22,8 @@ async function databases(page) {
   await page.getByRole("treeitem", { name: "cfg" }).click();
   assert.equal(await hash(page), `#data?db=3&${KEY}`);
   await page.getByLabel("Prefix or pattern").fill("cf");
+  // Typing ends before the browser has heard of the new address, and it would reload the one before.
+  assert.equal(await hash(page), `#data?db=3&${KEY}&prefix=cf`);
   await page.reload();
   await sees(page, "#value pre", "staging");
   assert.equal(await page.getByLabel("Prefix or pattern").inputValue(), "cf");
