@@ -38,7 +38,7 @@ const PART_BYTES: usize = 64 << 10;
 /// Memory of a member in a temporary hash table, which has just grown.
 pub(crate) const HASHED_BYTES: usize = 3 * size_of::<Text<'_>>();
 
-/// What an operation keeps of its result: the members, or only their number.
+/// The result of a set operation: the members, or only their number.
 trait Collected: Default {
     fn collect<'a>(
         members: impl Iterator<Item = Text<'a>>,

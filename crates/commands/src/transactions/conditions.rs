@@ -13,7 +13,7 @@ use crate::value::string_of;
 /// A key, and the fingerprint that it must have; `None` if that is unknown.
 pub type State<'k> = (DatabaseId, &'k [u8], Option<u64>);
 
-/// What must hold before the first command of a transaction.
+/// The conditions that are checked before the first command of a transaction.
 #[derive(Clone, Copy)]
 pub struct Preconditions<'a, 'k> {
     pub watched: &'a [State<'k>],

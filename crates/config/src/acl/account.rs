@@ -52,7 +52,7 @@ impl Account {
         self.permissions.load().user.clone()
     }
 
-    /// What the user may do now, also by its roles.
+    /// Returns the user's current permissions, including those of its roles.
     pub fn permissions(&self) -> Arc<Permissions> {
         self.permissions.load_full()
     }

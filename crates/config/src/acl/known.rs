@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::foreign::{CATEGORIES, FOREIGN, NEWER, NEWEST};
 
-/// Who knows the name of a command.
+/// The age of a command's name, which decides the nodes that know it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Age {
     /// Redis 7.0 has the command.

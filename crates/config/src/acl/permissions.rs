@@ -1,4 +1,4 @@
-//! What a user may do: whatever one selector allows, of its own or of its roles.
+//! A user's permissions. A request is allowed if one selector of the user, or of its roles, allows it.
 
 use std::sync::Arc;
 

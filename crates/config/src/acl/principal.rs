@@ -1,7 +1,7 @@
 //! The names of users and roles, and the keys under which both are stored together.
 //!
-//! Whatever agrees on users, copies them or compares them with files does the same for roles, since those are in the same
-//! maps. A user's key is its name. A role's key is `role NAME`, and the name of a user has no space.
+//! Roles are in the same maps as users, so consensus, backups and the comparison with files treat both alike.
+//! A user's key is its name. A role's key is `role NAME`, and the name of a user has no space.
 
 use std::fmt;
 
