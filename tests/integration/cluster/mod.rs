@@ -20,6 +20,7 @@ mod intersections;
 mod large_changes;
 mod large_values;
 mod layouts;
+mod libraries;
 mod members;
 mod messages;
 mod modes;

@@ -5,7 +5,7 @@ use coterie_executor::node::Node;
 use coterie_lua::functions::{Change, Changed};
 
 use super::library::ACCEPTED_WITHIN;
-use super::spread::merge_change;
+use super::spread::merge_changes;
 
 /// Returns the entries for changes.
 pub fn entries(changes: impl IntoIterator<Item = Change>) -> Entries {
@@ -18,11 +18,12 @@ pub fn entries(changes: impl IntoIterator<Item = Change>) -> Entries {
 
 /// Applies the libraries that have changed since `earlier`. Blocks on the disk.
 pub fn put_in_force(node: &Node, common: &Common, earlier: &Common) {
-    let mut has_changed = false;
-    for (_, value) in common.since(earlier, Topic::Library) {
-        has_changed |= merge_change(node, value, ACCEPTED_WITHIN);
-    }
-    if has_changed && let Err(error) = node.functions.keep() {
+    let changes = common
+        .since(earlier, Topic::Library)
+        .map(|(_, value)| value);
+    if merge_changes(node, changes, ACCEPTED_WITHIN)
+        && let Err(error) = node.functions.keep()
+    {
         // Nothing is lost: the next start takes them from the topology.
         tracing::warn!(%error, "could not save the cluster's function libraries");
     }

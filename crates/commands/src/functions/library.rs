@@ -142,13 +142,15 @@ pub fn open(node: &Arc<Node>) -> io::Result<()> {
         let text = format!("the file `functions` of the data directory: {error}");
         io::Error::new(io::ErrorKind::InvalidData, text)
     };
+    let mut changes = Vec::new();
     for change in node.functions.open(&directory)? {
         let library = change
             .code
             .as_deref()
             .map(|code| compile(code, ACCEPTED_WITHIN))
             .transpose();
-        node.functions.merge(&change, library.map_err(unreadable)?);
+        changes.push((change, library.map_err(unreadable)?));
     }
+    node.functions.merge(changes);
     Ok(())
 }

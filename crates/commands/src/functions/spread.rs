@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coterie_cluster::transport::Service;
 use coterie_executor::node::Node;
-use coterie_lua::functions::Change;
+use coterie_lua::functions::{Change, Library};
 use coterie_protocol::NodeId;
 use coterie_replication::Peer;
 use tokio::sync::oneshot;
@@ -58,7 +58,7 @@ async fn tell(peer: Arc<Peer>, changes: Vec<Change>) {
 
 /// Applies a change that another node has sent.
 pub async fn hear(node: Arc<Node>, body: &[u8]) {
-    if merge_change(&node, body, LOADED_WITHIN)
+    if merge_changes(&node, [body], LOADED_WITHIN)
         && let Err(error) = keep(node).await
     {
         tracing::error!(
@@ -68,27 +68,44 @@ pub async fn hear(node: Arc<Node>, body: &[u8]) {
     }
 }
 
-/// Merges an encoded change of another node. Returns whether the libraries have changed.
-pub(super) fn merge_change(node: &Node, encoded: &[u8], within: Duration) -> bool {
+/// Merges encoded changes of another node. Returns whether the libraries have changed.
+pub(super) fn merge_changes<'e>(
+    node: &Node,
+    encoded: impl IntoIterator<Item = &'e [u8]>,
+    within: Duration,
+) -> bool {
+    let encoded = encoded.into_iter();
+    let changes = Vec::from_iter(encoded.filter_map(|it| load_if_newer(node, it, within)));
+    let has_changed = !changes.is_empty();
+    if has_changed {
+        node.functions.merge(changes);
+    }
+    has_changed
+}
+
+/// Decodes a change, and compiles its code if it has any.
+fn load_if_newer(
+    node: &Node,
+    encoded: &[u8],
+    within: Duration,
+) -> Option<(Change, Option<Library>)> {
     let Ok(change) = postcard::from_bytes::<Change>(encoded) else {
         tracing::warn!("ignored a malformed change of a library");
-        return false;
+        return None;
     };
     if !node.functions.is_newer(&change) {
-        return false;
+        return None;
     }
-    let name = String::from_utf8_lossy(&change.name);
     let compiled = change.code.as_deref().map(|code| compile(code, within));
-    let library = match compiled.transpose() {
-        Ok(library) if library.as_ref().is_none_or(|it| it.name == change.name) => library,
-        Ok(_) => return false,
+    match compiled.transpose() {
+        Ok(Some(library)) if library.name != change.name => None,
+        Ok(library) => Some((change, library)),
         Err(error) => {
+            let name = String::from_utf8_lossy(&change.name);
             tracing::warn!(library = %name, %error, "could not load a function library received from another node");
-            return false;
+            None
         }
-    };
-    node.functions.merge(&change, library);
-    true
+    }
 }
 
 /// Saves the libraries to the disk.

@@ -8,7 +8,7 @@ use super::value::{Field, Value, human_bytes};
 pub(super) fn scripts(node: &Node) -> Vec<Field> {
     let (known, text_bytes) = node.scripts.usage();
     let libraries = node.functions.libraries();
-    let code_bytes: usize = libraries.iter().map(|library| library.code.len()).sum();
+    let code_bytes = libraries.code_bytes();
     // Functions run in the same interpreters as scripts.
     let interpreters = interpreter_bytes();
     let all_texts = text_bytes + code_bytes;

@@ -224,9 +224,7 @@ impl Node {
     /// Returns the part of `maxmemory` that neither keys nor indexes get: a reserve, and the stored libraries. Nothing in it
     /// depends on running requests.
     pub fn fixed_overhead(&self, config: &Config) -> u64 {
-        let libraries = self.functions.libraries();
-        let code: usize = libraries.iter().map(|it| it.code.len()).sum();
-        self.memory_reserve(config) + code as u64
+        self.memory_reserve(config) + self.functions.libraries().code_bytes() as u64
     }
 
     /// Returns the part of `maxmemory` that stands for the node itself, if `used_memory` includes that.

@@ -54,17 +54,19 @@ impl Catalogue {
         known.is_some_and(|entry| entry.library.is_none())
     }
 
-    /// Merges a change. `library` is the result of loading its code.
-    pub fn merge(&mut self, change: &Change, library: Option<Library>) {
-        debug_assert_eq!(change.code.is_some(), library.is_some());
-        if self.is_newer(change) {
-            let entry = NotedChange {
-                changed: change.changed,
-                library: library.map(Arc::new),
-            };
-            self.0.insert(change.name.clone(), entry);
-            self.forget();
+    /// Merges changes, each with the result of loading its code.
+    pub fn merge(&mut self, changes: impl IntoIterator<Item = (Change, Option<Library>)>) {
+        for (change, library) in changes {
+            debug_assert_eq!(change.code.is_some(), library.is_some());
+            if self.is_newer(&change) {
+                let entry = NotedChange {
+                    changed: change.changed,
+                    library: library.map(Arc::new),
+                };
+                self.0.insert(change.name, entry);
+            }
         }
+        self.forget();
     }
 
     /// Records the differences between the known libraries and those `after` a change, and returns them. A
@@ -143,14 +145,16 @@ mod tests {
     use super::*;
     use crate::functions::{Function, FunctionFlags};
 
-    fn library(change: &Change) -> Option<Library> {
-        let code = change.code.as_ref()?;
-        let function = Function {
-            name: code.clone(),
-            description: None,
-            flags: FunctionFlags::default(),
-        };
-        Some(Library::new(&change.name, code, vec![function]))
+    fn loaded(change: Change) -> (Change, Option<Library>) {
+        let library = change.code.as_ref().map(|code| {
+            let function = Function {
+                name: code.clone(),
+                description: None,
+                flags: FunctionFlags::default(),
+            };
+            Library::new(&change.name, code, vec![function])
+        });
+        (change, library)
     }
 
     fn names(catalogue: &Catalogue) -> Vec<(Vec<u8>, Vec<u8>)> {
@@ -182,9 +186,7 @@ mod tests {
         ) {
             let [one, other] = [changes, shuffled].map(|changes| {
                 let mut catalogue = Catalogue::default();
-                for change in changes {
-                    catalogue.merge(&change, library(&change));
-                }
+                catalogue.merge(changes.into_iter().map(loaded));
                 catalogue
             });
             prop_assert_eq!(names(&one), names(&other));
@@ -192,7 +194,7 @@ mod tests {
             let mut late = Catalogue::default();
             for change in one.changes() {
                 prop_assert!(late.is_newer(&change));
-                late.merge(&change, library(&change));
+                late.merge([loaded(change.clone())]);
                 prop_assert!(!late.is_newer(&change));
             }
             prop_assert_eq!(names(&late), names(&one));
@@ -202,9 +204,7 @@ mod tests {
         #[test]
         fn a_change_stays_where_it_was_made(changes in changes(), name in 0..4u8, deletes in any::<bool>()) {
             let mut catalogue = Catalogue::default();
-            for change in changes {
-                catalogue.merge(&change, library(&change));
-            }
+            catalogue.merge(changes.into_iter().map(loaded));
             let mut after = catalogue.libraries();
             let name = vec![b'a' + name];
             if deletes {

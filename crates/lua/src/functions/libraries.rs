@@ -72,7 +72,12 @@ impl Library {
 
 /// All libraries of a node at one moment.
 #[derive(Clone, Default, Debug)]
-pub struct Libraries(BTreeMap<Vec<u8>, Arc<Library>>);
+pub struct Libraries {
+    by_name: BTreeMap<Vec<u8>, Arc<Library>>,
+    /// By a function's name in lower case: its library, and the index of the first function there that has this name.
+    by_function: BTreeMap<Vec<u8>, (Arc<Library>, usize)>,
+    code_bytes: usize,
+}
 
 /// Why a library cannot be added or removed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,7 +96,7 @@ pub enum Conflict {
 impl Libraries {
     /// All libraries, in order of their names.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<Library>> {
-        self.0.values()
+        self.by_name.values()
     }
 
     /// Number of functions in all libraries.
@@ -101,23 +106,21 @@ impl Libraries {
 
     /// Finds a function and its library by name; ignores case if there is no exact match.
     pub fn find(&self, name: &[u8]) -> Option<(&Arc<Library>, &Function)> {
-        let all = || {
-            let libraries = self.iter();
-            libraries.flat_map(|library| library.functions.iter().map(move |one| (library, one)))
-        };
-        let exact = all().find(|(_, function)| function.name == name);
-        exact.or_else(|| all().find(|(_, function)| function.name.eq_ignore_ascii_case(name)))
+        let (library, first) = self.by_function.get(&name.to_ascii_lowercase())?;
+        let candidates = &library.functions[*first..];
+        let exact = candidates.iter().find(|function| function.name == name);
+        Some((library, exact.unwrap_or(&candidates[0])))
     }
 
     /// The library with a name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<Library>> {
-        self.0.get(name)
+        self.by_name.get(name)
     }
 
     /// Adds a library; one with the same name is replaced only if `replace` is set.
     pub fn add(&mut self, library: Arc<Library>, replace: bool) -> Result<(), Conflict> {
         let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
-        if !replace && self.0.contains_key(&library.name) {
+        if !replace && self.by_name.contains_key(&library.name) {
             return Err(Conflict::Library(text(&library.name)));
         }
         for Function { name, .. } in &library.functions {
@@ -127,22 +130,81 @@ impl Libraries {
                 return Err(Conflict::Function(text(name)));
             }
         }
-        self.0.insert(library.name.clone(), library);
+        self.take(&library.name);
+        for (index, function) in library.functions.iter().enumerate() {
+            let entry = self.by_function.entry(function.name.to_ascii_lowercase());
+            entry.or_insert_with(|| (library.clone(), index));
+        }
+        self.code_bytes += library.code.len();
+        self.by_name.insert(library.name.clone(), library);
         Ok(())
     }
 
     /// Removes the library with a name.
     pub fn remove(&mut self, name: &[u8]) -> Result<(), Conflict> {
-        self.0.remove(name).map(drop).ok_or(Conflict::NoLibrary)
+        self.take(name).map(drop).ok_or(Conflict::NoLibrary)
+    }
+
+    fn take(&mut self, name: &[u8]) -> Option<Arc<Library>> {
+        let library = self.by_name.remove(name)?;
+        for function in &library.functions {
+            self.by_function.remove(&function.name.to_ascii_lowercase());
+        }
+        self.code_bytes -= library.code.len();
+        Some(library)
     }
 
     /// Removes all libraries.
     pub fn clear(&mut self) {
-        self.0.clear();
+        *self = Libraries::default();
+    }
+
+    /// Total size of the source code.
+    pub fn code_bytes(&self) -> usize {
+        self.code_bytes
     }
 
     /// Returns the source code of each library.
     pub fn codes(&self) -> impl Iterator<Item = &[u8]> {
         self.iter().map(|library| &library.code[..])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn library(name: &str, functions: &[&str]) -> Arc<Library> {
+        let function = |name: &&str| Function {
+            name: name.as_bytes().to_vec(),
+            description: None,
+            flags: FunctionFlags::default(),
+        };
+        let (code, functions) = (functions.concat(), functions.iter().map(function));
+        Library::new(name.as_bytes(), code.as_bytes(), functions.collect()).into()
+    }
+
+    fn found(libraries: &Libraries, name: &str) -> Option<String> {
+        let (_, function) = libraries.find(name.as_bytes())?;
+        Some(function.name.escape_ascii().to_string())
+    }
+
+    #[test]
+    fn a_name_in_any_case_belongs_to_one_library_until_that_is_replaced() {
+        let mut all = Libraries::default();
+        assert_eq!(all.add(library("a", &["x", "Ab", "aB"]), false), Ok(()));
+        for (asked, expected) in [("aB", "aB"), ("Ab", "Ab"), ("ab", "Ab"), ("X", "x")] {
+            assert_eq!(found(&all, asked).as_deref(), Some(expected));
+        }
+        let rival = library("b", &["y", "AB"]);
+        let conflict = Conflict::Function("AB".into());
+        assert_eq!(all.add(rival.clone(), true), Err(conflict));
+        assert_eq!((found(&all, "y"), all.code_bytes()), (None, 5));
+
+        assert_eq!(all.add(library("a", &["x"]), true), Ok(()));
+        assert_eq!(all.add(rival, false), Ok(()));
+        assert_eq!(found(&all, "aB").as_deref(), Some("AB"));
+        assert_eq!(all.remove(b"a"), Ok(()));
+        assert_eq!((found(&all, "x"), all.code_bytes()), (None, 3));
     }
 }

@@ -111,10 +111,10 @@ impl Functions {
         self.catalogue.lock().is_newer(change)
     }
 
-    /// Merges a change from another node; `library` is the result of loading its code.
-    pub fn merge(&self, change: &Change, library: Option<Library>) {
+    /// Merges changes from another node or the file, each with the result of loading its code. A call goes through all libraries.
+    pub fn merge(&self, changes: Vec<(Change, Option<Library>)>) {
         let mut catalogue = self.catalogue.lock();
-        catalogue.merge(change, library);
+        catalogue.merge(changes);
         self.libraries.store(catalogue.libraries().into());
     }
 
