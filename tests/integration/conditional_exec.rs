@@ -121,19 +121,21 @@ fn conditions_decide_in_both_layouts_and_once_through_a_failover() {
 /// Increments two keys as their only writer. A transaction that ran again would find its own change, and return null.
 fn count(client: &mut Connection, done: &AtomicUsize, has_ended: &AtomicBool) {
     client.expect_ok("MSET a 0 b 0");
-    let mut value = 0;
+    let (mut value, mut is_in_doubt) = (0, false);
     // The limit ends it if the test has failed elsewhere.
     for _ in (0..100_000).take_while(|_| !has_ended.load(Relaxed)) {
         let conditions = format!("IFEQ a {value} IFEQ b {value}");
         let reply = exec(client, &["INCR a", "INCR b"], &conditions);
         if reply.starts_with("-NOQUORUM") {
-            // It may still take effect, so the values are unknown from now on.
-            return;
-        }
-        if !reply.contains("CLUSTERDOWN") && !reply.starts_with("-TRYAGAIN") {
+            is_in_doubt = true;
+        } else if !reply.contains("CLUSTERDOWN") && !reply.starts_with("-TRYAGAIN") {
             value += 1;
-            assert_eq!(reply, format!("[:{value}, :{value}]"));
-            done.fetch_add(1, Relaxed);
+            // Null then means that the attempt in doubt has committed, which the next conditions check.
+            if !(std::mem::take(&mut is_in_doubt) && reply == "(nil)") {
+                assert_eq!(reply, format!("[:{value}, :{value}]"));
+                done.fetch_add(1, Relaxed);
+            }
         }
     }
+    assert!(has_ended.load(Relaxed), "the attempts have run out");
 }
