@@ -9,11 +9,11 @@ use coterie_executor::call::interruption::{Progress, refusal};
 use coterie_executor::cold::pages::{INCOMPLETE, Loader};
 use coterie_executor::node::Node;
 use coterie_executor::working_memory::WorkingSet;
-use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy, table};
+use coterie_executor::{Call, CommandError, CommandResult, OffloadPolicy};
 use coterie_protocol::DatabaseId;
 use coterie_types::Value;
 use coterie_types::chunks::Chunk;
-use coterie_types::command::{self, Error, Extent, Handler, Host, Outcome, Resources, Writes};
+use coterie_types::command::{self, Error, Extent, Host, Outcome, Resources, Writes};
 
 use crate::writes;
 
@@ -32,8 +32,10 @@ pub fn run(
 }
 
 /// Executes a command whose keys are where its description says.
-pub(crate) fn run_on_keys(call: &mut Call<'_, '_>, handler: Handler) -> CommandResult {
-    for key in table::find(call.request)?.spec.keys.of(call.request) {
+#[cfg(any(feature = "sketches", feature = "time-series"))]
+pub(crate) fn run_on_keys(call: &mut Call<'_, '_>, handler: command::Handler) -> CommandResult {
+    let spec = coterie_executor::table::find(call.request)?.spec;
+    for key in spec.keys.of(call.request) {
         call.transaction.get(call.database, key);
     }
     execute(call, &handler)
