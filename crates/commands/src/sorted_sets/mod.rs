@@ -55,6 +55,21 @@ fn removed<'a>(key: &'a [u8], member: &'a [u8]) -> Effect<'a> {
     }
 }
 
+/// Encodes a member as a bound of [`removed_range`].
+fn bound(member: &[u8], score: f64) -> Vec<u8> {
+    [&Score::encode(score), member].concat()
+}
+
+/// Returns the effect that removes all members from one bound to another. The transaction must take bulk effects.
+fn removed_range<'a>(key: &'a [u8], [first, last]: &'a [Vec<u8>; 2]) -> Effect<'a> {
+    Effect::RangeDelete {
+        kind: Kind::SortedSet,
+        key,
+        first,
+        last,
+    }
+}
+
 /// Applies effects to one key, if there are any.
 fn change(call: &mut Call<'_, '_>, effects: &[Effect<'_>]) -> CommandResult {
     if !effects.is_empty() {

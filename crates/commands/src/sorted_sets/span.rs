@@ -3,10 +3,9 @@
 use coterie_base::events::EventClasses;
 use coterie_executor::{Call, CommandResult};
 use coterie_store::effect::Effect;
-use coterie_store::{Kind, Score, SortedSetView};
 
 use super::bounds::{By, Span};
-use super::{change, removed};
+use super::{bound, change, removed, removed_range};
 use crate::value::{is_compact_sorted_set, sorted_set_of};
 
 /// `ZCOUNT`: counts the members in a range of scores.
@@ -60,20 +59,11 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
     let count = ranks.len();
     call.offload_policy.allow_elements(count)?;
     if takes_bulk && count > 1 {
-        let (kind, first, last) = (
-            Kind::SortedSet,
-            &bound(set, ranks.start),
-            &bound(set, ranks.end - 1),
-        );
-        change(
-            call,
-            &[Effect::RangeDelete {
-                kind,
-                key,
-                first,
-                last,
-            }],
-        )?;
+        let bounds = [ranks.start, ranks.end - 1].map(|rank| {
+            let found = set.member_at(rank);
+            found.map_or_else(Vec::new, |(member, score)| bound(&member, score))
+        });
+        change(call, &[removed_range(key, &bounds)])?;
     } else {
         let members: Vec<Vec<u8>> = set
             .members_at(ranks)
@@ -92,12 +82,4 @@ fn remove(call: &mut Call<'_, '_>, by: By) -> CommandResult {
     }
     call.reply.integer(count as i64);
     Ok(())
-}
-
-/// Returns the member at a rank as a bound of [`Effect::RangeDelete`].
-fn bound(set: SortedSetView<'_>, rank: usize) -> Vec<u8> {
-    let found = set.member_at(rank);
-    found.map_or_else(Vec::new, |(member, score)| {
-        [&Score::encode(score), &*member].concat()
-    })
 }

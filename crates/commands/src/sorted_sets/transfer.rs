@@ -13,7 +13,9 @@ use hashbrown::HashSet;
 
 use super::bounds::{By, Span};
 use super::pop::End;
-use super::{Form, Options, Packing, Scored, borrowed, copies, removed, scored};
+use super::{
+    Form, Options, Packing, Scored, borrowed, bound, copies, removed, removed_range, scored,
+};
 use crate::count::positive_count;
 use crate::value::sorted_set_of;
 
@@ -139,7 +141,11 @@ pub fn transfer(call: &mut Call<'_, '_>, selection: &Selection<'_>) -> Result<bo
             .iter()
             .map(|(member, score)| scored(destination, member, score)),
     );
-    let removals = Vec::from_iter(members.iter().map(|(member, _)| removed(source, member)));
+    let bounds = (selection.bounds(&members)).filter(|_| transaction.takes_bulk());
+    let removals = match &bounds {
+        Some(bounds) => vec![removed_range(source, bounds)],
+        None => Vec::from_iter(members.iter().map(|(member, _)| removed(source, member))),
+    };
     Form::Pairs.write(
         call.reply,
         call.node.doubles(),
@@ -193,6 +199,17 @@ impl Selection<'_> {
                 copies(found, memory)
             }
         }
+    }
+
+    /// Returns the bounds of its members if they are a range of several.
+    fn bounds(&self, members: &[Scored]) -> Option<[Vec<u8>; 2]> {
+        let ends = match (self, members) {
+            (Selection::Named(..), _) | (_, [] | [_]) => return None,
+            (Selection::Outermost(End::Max, _), [last, .., first]) | (_, [first, .., last]) => {
+                [first, last]
+            }
+        };
+        Some(ends.map(|(member, score)| bound(member, *score)))
     }
 
     /// Returns the event of the source.
