@@ -70,6 +70,30 @@ fn writes_keep_their_order_in_a_failover() {
 }
 
 #[test]
+fn reads_of_streams_that_cannot_block_are_forwarded_together_and_outlast_their_leader() {
+    const READS: usize = 20;
+    let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", "single"));
+    let leader = cluster.only_leader();
+    let [mut client, mut observer] = [(); 2].map(|()| cluster.client((leader + 1) % 3));
+    for number in 1..=READS {
+        client.run(&format!("XADD s {number} f v"));
+    }
+    cluster.stop(leader);
+    let read = |after| format!("XREAD COUNT 1 STREAMS s {after}\r\n");
+    let pipeline = String::from_iter((0..READS).map(read));
+    client.send(pipeline.as_bytes()).unwrap();
+    wait_until("all reads are forwarded", || {
+        let counts = observer.run("INFO commandstats").text();
+        counts.contains(&format!("cmdstat_xread:calls={READS},"))
+    });
+    cluster.kill(leader);
+    for number in 1..=READS {
+        let expected = format!(r#"[["s", [["{number}-0", ["f", "v"]]]]]"#);
+        assert_eq!(client.read().to_string(), expected);
+    }
+}
+
+#[test]
 fn a_batch_is_executed_after_later_ones_have_filled_the_table_of_request_ids() {
     let follower = Server::follower();
     let (mut late, mut other) = (follower.connect(), follower.connect());

@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::reply::{Edit, Reply, WRITE_UNKNOWN, error};
 use crate::routing::leader::partition_of;
 use crate::session::{Origin, multi};
-use crate::spec::{Categories, CommandSpec, Flags};
+use crate::spec::Flags;
 use crate::{CommandError, table};
 
 /// The decision about a held reply.
@@ -171,7 +171,7 @@ async fn repeat(
         return None;
     }
     // Nobody would notice that its client has left, so it must not wait for data.
-    let blocks = may_block(spec, request);
+    let blocks = spec.may_block(request);
     if blocks {
         owned = multi::transaction_request(command, owned);
     }
@@ -184,12 +184,6 @@ async fn repeat(
         Some(element) => (Reply::new(element).value() != Frame::Null).then(|| element.into()),
         None => Some(reply.bytes),
     }
-}
-
-fn may_block(spec: &CommandSpec, request: Request<'_>) -> bool {
-    let has_option = || request.iter().any(|it| it.eq_ignore_ascii_case(b"block"));
-    spec.flags.contains(Flags::BLOCKING)
-        && (!spec.categories.contains(Categories::STREAM) || has_option())
 }
 
 #[cfg(test)]

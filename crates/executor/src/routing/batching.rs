@@ -26,7 +26,9 @@ pub(crate) fn takes(
     let (origin, mut batches) = (&session.origin, session.outstanding.batches.iter());
     !origin.forwarded
         && origin.tries == 0
-        && !spec.flags.contains(Flags::BLOCKING)
+        && !spec.may_block(request)
+        // Even without `BLOCK`, a retry of such a write would take another id.
+        && !(spec.flags.contains(Flags::BLOCKING) && spec.flags.is_write())
         // Later writes can't fence a flush, so the leader checks its age after each wait.
         && !spec.locks.is_all()
         && !matches!(spec.handler, Handler::Deferred(_))

@@ -378,6 +378,13 @@ impl CommandSpec {
             && !matches!(self.keys, Keys::Range { first: 1, .. })
     }
 
+    /// Returns `false` only if a request will not wait for data.
+    pub(crate) fn may_block(&self, request: Request<'_>) -> bool {
+        let has_option = || request.iter().any(|it| it.eq_ignore_ascii_case(b"block"));
+        self.flags.contains(Flags::BLOCKING)
+            && (!self.categories.contains(Categories::STREAM) || has_option())
+    }
+
     /// Returns whether it reads an index.
     pub fn is_query(&self) -> bool {
         matches!(self.handler, Handler::Deferred(_))
