@@ -9,7 +9,6 @@ mod replies;
 mod request;
 mod strands;
 
-use std::collections::HashMap;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -41,6 +40,7 @@ use coterie_executor::{CommandResult, scatter, table};
 use coterie_protocol::internal::batch::{Call, queue_of};
 use coterie_protocol::{Incarnation, NodeId, OwnedRequest, PartitionId, RespVersion};
 use coterie_replication::wire::{self, ExecuteHead};
+use hashbrown::HashMap;
 use tokio::sync::{mpsc, oneshot};
 
 use batch::ForwardedBatch;
