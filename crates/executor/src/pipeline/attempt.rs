@@ -39,15 +39,15 @@ use crate::{CommandError, Deferred, blocking, distributed, local, scatter, worki
 pub enum Outcome {
     /// The reply is written, or its position is noted if the request was forwarded. It must not be sent before the commit.
     Replied,
-    /// The future returns the reply, which must be sent in the order of requests.
-    Deferred(Pending),
+    /// The future returns the reply, which must be sent in the order of requests. Boxed, since every batch moves its outcome.
+    Deferred(Box<Pending>),
     /// Nothing was done. The request must be executed again after this delay.
     Later(Delay),
 }
 
 impl Outcome {
     /// Returns the reply if it is deferred, or the delay before the next attempt.
-    pub fn into_result(self) -> Result<Option<Pending>, Delay> {
+    pub fn into_result(self) -> Result<Option<Box<Pending>>, Delay> {
         match self {
             Outcome::Replied => Ok(None),
             Outcome::Deferred(pending) => Ok(Some(pending)),
@@ -389,13 +389,13 @@ impl Context<'_> {
     }
 
     #[inline(never)]
-    fn defer(&mut self, (command, request): Found<'_>, reply: Deferred) -> Pending {
+    fn defer(&mut self, (command, request): Found<'_>, reply: Deferred) -> Box<Pending> {
         // A command with a second step ends after that.
         let withheld = self.batch.second_step.is_none() && self.session.end_command();
         let node = self.node;
         self.session.writes_elsewhere |= command.spec.flags.may_write();
         let began = std::mem::replace(&mut self.batch.ticks, node.ticks.raw());
-        Pending::new(node, reply, command, request, self.session, began, withheld)
+        Pending::new(node, reply, command, request, self.session, began, withheld).into()
     }
 
     /// Looks a command up. Replies if it is unknown, or has a wrong number of arguments.

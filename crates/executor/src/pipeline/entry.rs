@@ -231,7 +231,7 @@ struct Execution<'s, 'r> {
 }
 
 impl Retry for Execution<'_, '_> {
-    type Done = Option<Pending>;
+    type Done = Option<Box<Pending>>;
 
     async fn attempt(&mut self, node: &Arc<Node>, thread: &Thread) -> Result<Self::Done, Delay> {
         let outcome = match (self.first.take(), thread) {
@@ -381,7 +381,7 @@ impl Execution<'_, '_> {
     }
 
     /// Waits for the deferred reply to the next request.
-    async fn complete(&mut self, node: &Node, mut pending: Pending) {
+    async fn complete(&mut self, node: &Node, mut pending: Box<Pending>) {
         // Nobody could end the wait of a replayed command.
         if !(pending.waits_for_data() && matches!(self.pipeline.caller, Caller::Replay(..))) {
             let (phase, request) = (

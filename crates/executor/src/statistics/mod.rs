@@ -383,11 +383,11 @@ impl Pending {
 
     /// Notes that this node executes the command, and so counts its load.
     pub(crate) fn executed_here(
-        mut self,
+        mut self: Box<Self>,
         node: &Node,
         request: Request<'_>,
         batch: &mut Batch,
-    ) -> Self {
+    ) -> Box<Self> {
         self.second_step = batch.second_step.take();
         if load::is_load_counted(node, &batch.config) {
             self.counted = Some(Box::new(request.into()));

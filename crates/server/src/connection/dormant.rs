@@ -21,7 +21,7 @@ const INPUT_BYTES_MAX: usize = 4096;
 /// Requests that have no reply yet.
 struct Unanswered {
     /// A command that waits for data.
-    blocked: Option<Pending>,
+    blocked: Option<Box<Pending>>,
     /// Requests behind that one, or the start of a request.
     input: Box<[u8]>,
 }

@@ -93,7 +93,7 @@ type Resuming<'c> = Pin<Box<dyn Future<Output = Result<(), End>> + Send + 'c>>;
 pub struct Connection<S> {
     node: Arc<Node>,
     /// A command that waits for data, on its way to or from [`Dormant`].
-    blocked: Option<Pending>,
+    blocked: Option<Box<Pending>>,
     session: Session,
     /// Dropped after the session, so that a client who sees the connection close finds its subscriptions gone.
     stream: S,
@@ -381,7 +381,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Waits for a deferred reply. The command comes to its end even if the connection breaks.
-    async fn wait_for_reply(&mut self, mut pending: Pending) -> Result<(), End> {
+    async fn wait_for_reply(&mut self, mut pending: Box<Pending>) -> Result<(), End> {
         // The replicas of partitions may change meanwhile.
         self.session.outstanding.release();
         let (node, phase) = (self.node.clone(), pending.phase());
@@ -407,7 +407,7 @@ impl<S: Stream> Connection<S> {
     }
 
     /// Waits for the reply of a blocking command, if possible as a dormant connection.
-    async fn wait_for_data(&mut self, mut pending: Pending) -> Result<(), End> {
+    async fn wait_for_data(&mut self, mut pending: Box<Pending>) -> Result<(), End> {
         self.session.origin.client.set_silent(true);
         let ready = poll_fn(|context| pending.poll_ready(context));
         match self.listen_during(pin!(ready)).await {

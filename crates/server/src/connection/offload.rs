@@ -62,7 +62,7 @@ struct Long<'c, S> {
 }
 
 impl<S: Stream> Retry for Long<'_, S> {
-    type Done = Result<Option<Pending>, End>;
+    type Done = Result<Option<Box<Pending>>, End>;
 
     async fn attempt(&mut self, node: &Arc<Node>, thread: &Thread) -> Result<Self::Done, Delay> {
         let Thread::Offloaded(needs) = thread else {

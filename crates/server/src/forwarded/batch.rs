@@ -202,7 +202,7 @@ impl ForwardedBatch {
     }
 
     /// Waits for the deferred reply to the next request.
-    async fn complete(&mut self, node: &Arc<Node>, mut pending: Pending) {
+    async fn complete(&mut self, node: &Arc<Node>, mut pending: Box<Pending>) {
         self.commit(node).await;
         pending.resume(&mut self.session).await;
         self.out.extend(pending.wait(node).await);

@@ -64,7 +64,7 @@ pub(super) enum Executed {
     /// In [`Forwarded::out`].
     Replied,
     /// Still to come.
-    Deferred(Pending),
+    Deferred(Box<Pending>),
     /// There is none to send: it has panicked or was refused, or nobody waits for one.
     Lost,
 }
