@@ -36,9 +36,9 @@ impl Sets {
 
     /// Returns whether nodes have a majority of each set.
     pub fn have_majority(&self, nodes: NodeSet) -> bool {
-        self.0
-            .iter()
-            .all(|set| 2 * (nodes & set).count_ones() > set.count_ones())
+        let has_majority = |set: NodeSet| 2 * (nodes & set).count_ones() > set.count_ones();
+        let [first, second] = self.0;
+        has_majority(first) && (first == second || has_majority(second))
     }
 }
 

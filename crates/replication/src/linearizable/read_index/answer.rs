@@ -34,11 +34,28 @@ impl Replication {
         let acknowledged = self.acknowledged_in_sync();
         let (routes, now_ns) = (self.routes(), now_ns());
         let mut runs: Vec<(PartitionId, Option<Permit>)> = Vec::new();
+        // The last replicas of which the two nodes were a majority. Most partitions have the same.
+        let mut majority_of = None;
         for (partition, route) in routes.partitions() {
-            let permit = self.permit((partition, route), (follower, sent), &acknowledged, now_ns);
-            let permit = permit.filter(|_| locked.binary_search(&partition).is_err());
-            runs.pop_if(|(_, last)| *last == permit);
-            runs.push((partition, permit));
+            let term = self.followed_term((partition, route), (follower, sent));
+            let permit = match term.filter(|_| locked.binary_search(&partition).is_err()) {
+                None => None,
+                Some(term) if majority_of == Some(route.sets()) => Some(Permit {
+                    term,
+                    committed: Committed::All,
+                }),
+                Some(term) => Permit::of(term, (&route.sets(), OWN | follower.bit()), || {
+                    // Keeps the leases renewed.
+                    self.transport.activity().note_work();
+                    (self.linearizable.leaders.has_lease(partition, term, now_ns))
+                        .then(|| commit_offset(&route.sets(), OWN, &acknowledged))
+                })
+                .inspect(|it| majority_of = (it.committed == Committed::All).then(|| route.sets())),
+            };
+            match runs.last_mut() {
+                Some((last, same)) if *same == permit => *last = partition,
+                _ => runs.push((partition, permit)),
+            }
         }
         let time_ms = self.engine.held(self.clock.now_ms());
         let index = ReadIndex {
@@ -56,20 +73,19 @@ impl Replication {
         follower: (&Peer, LogOffset),
         (partition, term): (PartitionId, Term),
     ) -> bool {
-        let (routes, committed) = (&self.in_force.load().routes, Committed::All);
-        // Acknowledgements and the time matter only for other permits.
-        let permit = self.permit((partition, routes.route(partition)), follower, &[], 0);
-        permit == Some(Permit { term, committed })
+        let routes = &self.in_force.load().routes;
+        let route = routes.route(partition);
+        self.followed_term((partition, route), follower) == Some(term)
+            && route.sets().have_majority(OWN | follower.0.bit())
     }
 
-    #[inline]
-    fn permit(
+    /// Returns the term in which this node leads a partition, if the follower is in sync and was sent its start.
+    #[inline(always)]
+    fn followed_term(
         &self,
         (partition, route): (PartitionId, &Route),
         (follower, sent): (&Peer, LogOffset),
-        acknowledged: &[(NodeSet, LogOffset)],
-        now_ns: u64,
-    ) -> Option<Permit> {
+    ) -> Option<Term> {
         let leaders = &self.linearizable.leaders;
         let term = leaders.term(partition);
         let is_led = leaders.is_ready(partition)
@@ -79,16 +95,7 @@ impl Replication {
             route.all_holders() & follower.bit() != 0
                 && (follower.lacks.is_empty() || !follower.lacks.has(partition))
         };
-        if !is_led || !is_followed() {
-            return None;
-        }
-        let sets = route.sets();
-        Permit::of(term, (&sets, OWN | follower.bit()), || {
-            // Keeps the leases renewed.
-            self.transport.activity().note_work();
-            (leaders.has_lease(partition, term, now_ns))
-                .then(|| commit_offset(&sets, OWN, acknowledged))
-        })
+        (is_led && is_followed()).then_some(term)
     }
 
     /// Returns how far the peers that lack nothing have acknowledged this node's log, the furthest first.

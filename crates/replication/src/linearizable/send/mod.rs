@@ -281,7 +281,7 @@ impl Sending<'_> {
     }
 
     async fn send_read_index(&mut self, sent: LogOffset) -> Result<(), Ended> {
-        let (mut index, mut body) = (Vec::new(), Vec::new());
+        let [mut index, mut body] = [(); 2].map(|()| Vec::with_capacity(128));
         let (request, locked) = ((&**self.peer, self.read_request), &self.read_index_locked);
         (self.replication).put_read_index(request, sent, locked, &mut index);
         // Read afterwards, so that the peer has at least the topology of the answer.
