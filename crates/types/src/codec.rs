@@ -59,18 +59,27 @@ impl<'a> Reader<'a> {
     /// Reads a number, which must fit its type.
     #[inline]
     pub fn number<T: TryFrom<u64>>(&mut self) -> Result<T, Malformed> {
-        let (mut number, mut shift) = (0, 0);
-        loop {
-            let byte = self.byte()?;
-            if shift == 63 && byte > 1 {
-                return Err(Malformed);
+        let number = match *self.0 {
+            [byte @ ..0x80, ref rest @ ..] => {
+                self.0 = rest;
+                byte.into()
             }
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return number.try_into().map_err(|_| Malformed);
+            _ => self.long_number()?,
+        };
+        number.try_into().map_err(|_| Malformed)
+    }
+
+    fn long_number(&mut self) -> Result<u64, Malformed> {
+        let mut number = 0;
+        for (index, &byte) in self.0.iter().enumerate().take(10) {
+            number |= u64::from(byte & 0x7f) << (7 * index);
+            // The tenth byte has room for one bit.
+            if byte < 0x80 && (index < 9 || byte <= 1) {
+                self.0 = &self.0[index + 1..];
+                return Ok(number);
             }
-            shift += 7;
         }
+        Err(Malformed)
     }
 
     #[inline]

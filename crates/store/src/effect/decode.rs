@@ -340,10 +340,11 @@ impl<'a> Effects<'a> {
         self.varint().filter(|offset| *offset < 1 << 40)
     }
 
+    #[inline]
     fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.varint()?).ok()?;
-        let bytes = self.payload.get(self.at..self.at.checked_add(length)?)?;
-        self.at += length;
+        let mut rest = Reader(self.payload.get(self.at..)?);
+        let bytes = rest.bytes().ok()?;
+        self.at = self.payload.len() - rest.0.len();
         Some(bytes)
     }
 
