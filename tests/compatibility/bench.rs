@@ -79,6 +79,45 @@ fn the_sweep_prints_the_worst_ratios_first_and_skips_what_redis_lacks() {
     assert!(is_empty(dir.path()));
 }
 
+/// Returns the instructions of these rows, from a run of the bench with Redis on both sides or with Coterie.
+fn instructions(subject: &str, names: &[&str]) -> Vec<f64> {
+    let (dir, profiles) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut command = bench(
+        dir.path(),
+        &["--subject", subject, "--without-redis", "--markdown"],
+    );
+    command
+        .args(["--coterie-arg=--partitions=16", "--instructions"])
+        .args(names);
+    let output = command
+        .arg("--profiles")
+        .arg(profiles.path())
+        .output()
+        .unwrap();
+    let text = text(&output);
+    assert!(output.status.success() && is_empty(dir.path()), "{text}");
+    let rows = rows(&text).split_off(1);
+    assert!(rows.iter().map(|row| &row[0]).eq(names), "{text}");
+    for name in names {
+        assert!(profiles.path().join(format!("{name}.1")).is_file());
+    }
+    rows.iter().map(|row| number(row[1])).collect()
+}
+
+#[test]
+fn instructions_are_counted_for_each_operation() {
+    let counts = instructions("redis", &["alone-get-p30", "alone-multi"]);
+    // Redis 7.0 takes about 3,000 and 20,000.
+    assert!((1_000.0..10_000.0).contains(&counts[0]), "{counts:?}");
+    assert!(counts[1] > 3.0 * counts[0], "{counts:?}");
+}
+
+#[test]
+fn a_cluster_serves_while_its_clocks_are_slow() {
+    let counts = instructions("coterie", &["follower-get-p30", "follower-set-p30"]);
+    assert!(counts[0] < counts[1], "{counts:?}");
+}
+
 #[test]
 fn every_kind_of_case_prints_a_table_and_leaves_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();

@@ -64,6 +64,20 @@ pub enum Error {
     UnknownCase(String),
     #[error("no example that Redis can run contains {0:?}; tools/sweep/examples.txt lists them")]
     NoExample(String),
+    #[error(
+        "no row contains {0}; tools/bench/instructions.md lists them, and those of BullMQ need --bullmq"
+    )]
+    NoRow(String),
+    #[error(
+        "no library at {0:?}: run `cargo build --package coterie-slow-clock` with the profile of this program"
+    )]
+    SlowClockMissing(PathBuf),
+    #[error("Valgrind failed: {0}")]
+    Valgrind(String),
+    #[error(
+        "real-time scheduling was refused: run this as root, or give --no-pin for counts that vary more"
+    )]
+    RealTimeRefused,
     #[error("case {case}: {source}")]
     Case { case: String, source: Box<Error> },
     #[error("cannot write the page: {0}")]

@@ -155,7 +155,7 @@ impl Group {
     }
 
     /// Waits until no server keeps a thread runnable. CPU time would not tell that on a busy machine.
-    fn wait_until_asleep(&self) -> Result<()> {
+    pub fn wait_until_asleep(&self) -> Result<()> {
         /// A server is idle once it has slept at so many of the last eight looks.
         const ASLEEP: u32 = 4;
         let mut busy = Vec::from_iter(self.pids().into_iter().map(|pid| (pid, 0u8)));

@@ -1,6 +1,7 @@
 //! `coterie-bench`: compares Coterie with redis-server on the same processor core, under the same
 //! load, in interleaved rounds.
 
+mod callgrind;
 mod cases;
 mod control;
 mod echo;
@@ -27,9 +28,13 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Instant};
 use clap::{Parser, ValueEnum};
 
 use crate::{
-    cases::{Entry, Settings, bullmq, cluster::SHARDED, embedded, regions, search, tier, types},
+    cases::{
+        Entry, Settings, bullmq,
+        cluster::{SHARDED, instructions},
+        embedded, regions, search, tier, types,
+    },
     error::{Context, Error, Result},
-    report::{Outcome, combined},
+    report::{Outcome, Table, combined},
     server::{Launcher, Product},
 };
 
@@ -154,6 +159,8 @@ struct Args {
     #[arg(long, value_name = "PATH")]
     kvrocks: Option<PathBuf>,
     #[command(flatten)]
+    counting: instructions::Options,
+    #[command(flatten)]
     search: search::Options,
     #[command(flatten)]
     types: types::Options,
@@ -210,6 +217,9 @@ fn run(args: &Args) -> Result<()> {
     if let Some(filter) = &args.sweep {
         return print_sweep(args, &settings, filter);
     }
+    if let Some(filters) = &args.counting.instructions {
+        return print_instructions(args, &settings, filters);
+    }
     if let Some(root) = &args.write_page {
         page::check(root, &settings, &args.without, is_trial(args))?;
         return page::write(root, &measure_for_page(args, &settings, &cases)?);
@@ -242,15 +252,30 @@ fn print_sweep(args: &Args, settings: &Settings, filter: &str) -> Result<()> {
     for (name, value) in facts(args, settings, &[])? {
         println!("{name}: {value}");
     }
-    let pinned = (!args.no_pin).then_some(&*args.client_cpu);
     let run = || sweep::run(settings, filter, args.sweep_elements as usize);
-    let (table, summary) = proc::on_cpus(pinned, run)??;
-    let table = match args.markdown {
+    let (table, summary) = proc::on_cpus(settings.client_cpus.as_deref(), run)??;
+    println!("\n{}\n{summary}", formatted(args, &table));
+    Ok(())
+}
+
+fn print_instructions(args: &Args, settings: &Settings, filters: &[String]) -> Result<()> {
+    let versions = [settings.subject, Product::Redis].map(|it| settings.launcher.version(it));
+    let versions = versions.into_iter().collect::<Result<Vec<_>>>()?;
+    if !args.no_pin {
+        callgrind::forbid_preemption()?;
+    }
+    // The clients take turns with the servers, on their processor.
+    let run = || instructions::run(settings, &args.counting, filters);
+    let table = proc::on_cpus(settings.launcher.cpus.as_deref(), run)??;
+    println!("{}\n- {}", formatted(args, &table), versions.join("\n- "));
+    Ok(())
+}
+
+fn formatted(args: &Args, table: &Table) -> String {
+    match args.markdown {
         true => table.to_markdown(),
         false => table.to_text(),
-    };
-    println!("\n{table}\n{summary}");
-    Ok(())
+    }
 }
 
 /// A case whose program is missing is left out, unless it is asked for by name.
@@ -356,6 +381,7 @@ fn settings(args: &Args) -> Result<Settings> {
             coterie: args.coterie.clone().map_or_else(beside, Ok)?,
             kvrocks: args.kvrocks.clone(),
             bench: std::env::current_exe().context("finding this program")?,
+            wrapper: Vec::new(),
             coterie_args: args.coterie_arg.clone(),
             shared_args: Vec::new(),
             config: None,
@@ -377,6 +403,7 @@ fn settings(args: &Args) -> Result<Settings> {
         tick: std::time::Duration::from_millis(args.tick),
         timeline_rate: args.timeline_rate,
         region_rate: args.region_rate,
+        client_cpus: (!args.no_pin).then(|| args.client_cpu.clone()),
         standby_cpus: (!args.no_pin).then(|| args.standby_cpu.clone()),
         picture: args.picture.clone(),
         scenarios: args.scenarios.clone(),

@@ -182,7 +182,7 @@ pub fn medians(samples: &[Sample]) -> Vec<f64> {
 }
 
 /// Returns the median; of an even number of values, the mean of the middle two.
-fn median(mut values: Vec<f64>) -> f64 {
+pub fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
     match values.len() % 2 {

@@ -99,6 +99,8 @@ pub struct Launcher {
     pub kvrocks: Option<PathBuf>,
     /// This program, which is also the bare echo.
     pub bench: PathBuf,
+    /// A command that runs each server, such as Valgrind with its options.
+    pub wrapper: Vec<OsString>,
     pub coterie_args: Vec<OsString>,
     /// Further arguments of both servers.
     pub shared_args: Vec<OsString>,
@@ -255,7 +257,7 @@ impl Launcher {
             Product::Redis | Product::Valkey => self.redis_command(contender, role),
             Product::Coterie => self.coterie_command(contender.durability, role),
             Product::Kvrocks => self.kvrocks_command(),
-            Product::Echo => Command::new(&self.bench),
+            Product::Echo => self.wrapped(Product::Echo),
         };
         match contender.product {
             Product::Echo => command.args(["--echo", &port.to_string()]),
@@ -275,8 +277,17 @@ impl Launcher {
         command
     }
 
+    fn wrapped(&self, product: Product) -> Command {
+        let Some((wrapper, options)) = self.wrapper.split_first() else {
+            return Command::new(self.binary(product));
+        };
+        let mut command = Command::new(wrapper);
+        command.args(options).arg(self.binary(product));
+        command
+    }
+
     fn redis_command(&self, contender: Contender, role: Role) -> Command {
-        let mut command = Command::new(self.binary(contender.product));
+        let mut command = self.wrapped(contender.product);
         if let (Some(cpus @ [_, _, ..]), Role::Alone) = (self.cpus.as_deref(), role) {
             command.args(["--io-threads", &cpus.len().to_string()]);
         }
@@ -304,7 +315,7 @@ impl Launcher {
     }
 
     fn kvrocks_command(&self) -> Command {
-        let mut command = Command::new(self.binary(Product::Kvrocks));
+        let mut command = self.wrapped(Product::Kvrocks);
         // A worker waits for each read, so each connection needs its own. Small blocks suit random reads.
         command.args(["--workers", "64", "--rocksdb.block_size", "4096"]);
         command.args(["--rocksdb.compression", "no"]);
@@ -315,7 +326,7 @@ impl Launcher {
     }
 
     fn coterie_command(&self, durability: Durability, role: Role) -> Command {
-        let mut command = Command::new(&self.coterie);
+        let mut command = self.wrapped(Product::Coterie);
         let durability = match durability {
             Durability::None => "os",
             Durability::Everysec => "everysec",

@@ -51,6 +51,17 @@ pub fn packages(settings: &Settings) -> Result<&Path> {
         .ok_or(Error::BullMqMissing)
 }
 
+/// Adds and completes jobs, and returns the seconds that they took. The command starts Node.js.
+pub fn run_jobs(settings: &Settings, mut node: Command, port: u16, jobs: u64) -> Result<f64> {
+    node.args(["--input-type=module", "--eval", include_str!("bullmq.mjs")]);
+    node.args([port.into(), jobs, CONCURRENCY].map(|it: u64| it.to_string()));
+    let output = node.current_dir(packages(settings)?).output();
+    let output = output.context("starting node")?;
+    interrupt::check()?;
+    let seconds = String::from_utf8_lossy(&output.stdout).trim().parse();
+    seconds.map_err(|_| Error::BullMq(String::from_utf8_lossy(&output.stderr).into()))
+}
+
 struct BullMq {
     contenders: Vec<Contender>,
     is_forwarded: bool,
@@ -69,7 +80,7 @@ impl Case for BullMq {
     }
 
     fn measure(&mut self, settings: &Settings, contender: usize) -> Result<Sample> {
-        let packages = packages(settings)?;
+        packages(settings)?;
         let launcher = settings.launcher.with_default_layout();
         let group = Group::start(&launcher, self.contenders[contender], NODES)?;
         group.settle(1)?;
@@ -77,20 +88,8 @@ impl Case for BullMq {
         let follower = group.entrances().into_iter().find(|port| *port != leader);
         let port = follower.filter(|_| self.is_forwarded).unwrap_or(leader);
         let jobs = settings.many_keys.div_ceil(KEYS_PER_JOB);
-        let mut node = Command::new("node");
-        node.args(["--input-type=module", "--eval", include_str!("bullmq.mjs")]);
-        node.args([port.into(), jobs, CONCURRENCY].map(|it: u64| it.to_string()));
-
         let usage = count_usage(group.pids());
-        let output = node
-            .current_dir(packages)
-            .output()
-            .context("starting node")?;
-        interrupt::check()?;
-        let seconds: f64 = String::from_utf8_lossy(&output.stdout)
-            .trim()
-            .parse()
-            .map_err(|_| Error::BullMq(String::from_utf8_lossy(&output.stderr).into()))?;
+        let seconds = run_jobs(settings, Command::new("node"), port, jobs)?;
         group.settle(1)?;
         let [cpu_us, switches, packets] = usage().per(jobs);
         Ok(vec![jobs as f64 / seconds, cpu_us, switches, packets])

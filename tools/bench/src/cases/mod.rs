@@ -54,6 +54,8 @@ pub struct Settings {
     pub timeline_rate: f64,
     /// Writes per second in the cases that measure a standby's lag.
     pub region_rate: f64,
+    /// Processors of the load generator.
+    pub client_cpus: Option<Vec<usize>>,
     /// Processors of a standby.
     pub standby_cpus: Option<Vec<usize>>,
     /// Path of the chart of the case timeline. Its figures are written to a CSV file beside it.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use memmap2::{MmapMut, MmapOptions, MmapRaw};
 use rustix::fs::{self, CWD, FallocateFlags, MemfdFlags, OFlags, RenameFlags};
 use rustix::net::SendFlags;
-use rustix::time::{ClockId, Timespec, clock_gettime};
+use rustix::time::Timespec;
 
 pub use self::process::{boot_id, resident_memory};
 use super::Calls;
@@ -43,7 +43,15 @@ pub(super) struct Linux;
 impl Calls for Linux {
     #[inline]
     fn uptime(&self) -> Timespec {
-        clock_gettime(ClockId::Boottime)
+        // All clocks go through the C library, so that a preloaded one can slow them alike to count instructions.
+        let mut now = libc::timespec::default();
+        // SAFETY: the call writes only to `now`.
+        let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut now) };
+        assert_eq!(status, 0, "Linux has had this clock since 2.6.39");
+        Timespec {
+            tv_sec: now.tv_sec,
+            tv_nsec: now.tv_nsec,
+        }
     }
 
     fn set_thread_niceness(&self, niceness: i32) {

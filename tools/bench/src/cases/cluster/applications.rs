@@ -11,7 +11,8 @@ use crate::{
 
 /// A job as Sidekiq encodes it.
 const JOB: &[u8] = br#"{"retry":true,"queue":"default","class":"MailJob","args":[4711,"welcome"],"jid":"5f1c9a7be3d24086a1b7c3e9","created_at":1760012345678,"enqueued_at":1760012345679}"#;
-const QUEUE: &[u8] = b"queue:default";
+pub const QUEUE: &[u8] = b"queue:default";
+const EVENTS: &[u8] = b"events";
 const WAITING: &[u8] = b"bull:jobs:wait";
 const META: &[u8] = b"bull:jobs:meta";
 /// A queue is trimmed after this many jobs.
@@ -37,6 +38,37 @@ pub fn push_script(group: &Group) -> Result<Turns> {
         return redis.call('LPUSH', KEYS[2], ARGV[2])";
     let push = evalsha(group, SCRIPT, &[b"queues", QUEUE], &[b"default", JOB])?;
     Ok(trimmed(QUEUE, &[(push, Expected::Integer)]))
+}
+
+/// An entry is added and then delivered, which counts as one operation.
+pub const STREAM: [(Words, Expected); 2] = [
+    (
+        &[b"XADD", EVENTS, b"MAXLEN", b"~", b"1000", b"*", b"job", JOB],
+        Expected::Uncounted,
+    ),
+    (
+        &[
+            b"XREADGROUP",
+            b"GROUP",
+            b"all",
+            b"one",
+            b"COUNT",
+            b"1",
+            b"NOACK",
+            b"STREAMS",
+            EVENTS,
+            b">",
+        ],
+        Expected::Answer,
+    ),
+];
+
+pub fn stream(group: &Group) -> Result<Turns> {
+    let mut control = group.servers()[0].control()?;
+    control.integer(&[b"DEL", EVENTS])?;
+    control.status(&[b"XGROUP", b"CREATE", EVENTS, b"all", b"$", b"MKSTREAM"])?;
+    let requests = STREAM.map(|(words, expected)| Random::new(Template::new(words), 1, expected));
+    Ok(Turns::new(requests.into()))
 }
 
 /// Every tenth connection pushes jobs, and the others wait for them. A job counts as one operation.

@@ -2,8 +2,10 @@
 
 use super::{VALUE, applications};
 use crate::{
+    cases::commands::{CHANNEL, ITEM},
     error::Result,
     group::Group,
+    listeners::Listeners,
     workload::{Expected, KEY, Mix, Random, Routed, Template, Wait, Workload, value},
 };
 
@@ -29,6 +31,8 @@ pub enum Commands {
     PushMulti,
     Workers,
     Limiter,
+    Stream,
+    Publish,
 }
 
 impl Commands {
@@ -44,6 +48,8 @@ impl Commands {
             Commands::PushMulti => "MULTI of SADD and LPUSH",
             Commands::Workers => "LPUSH, with nine workers in BRPOP for each producer,",
             Commands::Limiter => "A rate limiter's script",
+            Commands::Stream => "XADD and XREADGROUP of one entry",
+            Commands::Publish => "PUBLISH to ten subscribers",
         }
     }
 
@@ -76,8 +82,18 @@ impl Commands {
             Commands::AddJob => Box::new(applications::add_job(group)?),
             Commands::PushScript => Box::new(applications::push_script(group)?),
             Commands::PushMulti => Box::new(applications::push_multi()),
-            Commands::Workers => Box::<applications::Workers>::default(),
+            Commands::Workers => {
+                group.servers()[0]
+                    .control()?
+                    .integer(&[b"DEL", applications::QUEUE])?;
+                Box::<applications::Workers>::default()
+            }
             Commands::Limiter => Box::new(applications::limiter(group)?),
+            Commands::Stream => Box::new(applications::stream(group)?),
+            Commands::Publish => {
+                let publish = Template::new(&[b"PUBLISH", CHANNEL, ITEM]);
+                Box::new(Random::new(publish, keys, Expected::Integer))
+            }
             Commands::SetWait(every) => {
                 let set = Random::new(Template::set(VALUE), keys, Expected::Unconfirmed);
                 Box::new(Mix::new(every as u32, set, Wait::after(every as u64)))
@@ -85,11 +101,18 @@ impl Commands {
         })
     }
 
+    /// Starts the subscribers that these requests need.
+    pub fn listeners(self, port: u16) -> Result<Option<Listeners>> {
+        let start = || Listeners::start(port, 10, CHANNEL, ITEM);
+        matches!(self, Commands::Publish).then(start).transpose()
+    }
+
     /// Returns the number of requests in a pipeline of this many operations.
     pub fn requests(self, operations: usize) -> usize {
         match self {
             Commands::SetWait(every) => operations + operations / every,
             Commands::PushMulti => operations * applications::PUSH_MULTI.len(),
+            Commands::Stream => operations * applications::STREAM.len(),
             _ => operations,
         }
     }

@@ -2,6 +2,7 @@
 
 mod applications;
 mod commands;
+pub mod instructions;
 
 use std::time::Duration;
 
