@@ -1,6 +1,6 @@
 //! The compatibility tier: live Redis and Valkey, clients in other languages, and a browser.
 //!
-//! `tests/run compatibility` installs them and runs it.
+//! `tests/run compatibility` installs them and runs it, except for the module that `tests/run browser` runs.
 
 mod backup;
 mod bench;
