@@ -79,13 +79,10 @@ fn the_sweep_prints_the_worst_ratios_first_and_skips_what_redis_lacks() {
     assert!(is_empty(dir.path()));
 }
 
-/// Returns the instructions of these rows, from a run of the bench with Redis on both sides or with Coterie.
+/// Returns the instructions of these rows, which the bench counts for this product beside Redis.
 fn instructions(subject: &str, names: &[&str]) -> Vec<f64> {
     let (dir, profiles) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let mut command = bench(
-        dir.path(),
-        &["--subject", subject, "--without-redis", "--markdown"],
-    );
+    let mut command = bench(dir.path(), &["--subject", subject, "--markdown"]);
     command
         .args(["--coterie-arg=--partitions=16", "--instructions"])
         .args(names);
@@ -101,6 +98,9 @@ fn instructions(subject: &str, names: &[&str]) -> Vec<f64> {
     for name in names {
         assert!(profiles.path().join(format!("{name}.1")).is_file());
     }
+    let has_ratio =
+        |row: &Vec<&str>| (number(row[1]) / number(row[3]) - number(row[4])).abs() < 0.01;
+    assert!(rows.iter().all(has_ratio), "{text}");
     rows.iter().map(|row| number(row[1])).collect()
 }
 

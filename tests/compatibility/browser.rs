@@ -95,7 +95,7 @@ fn back_up(cluster: &Cluster, node: usize) {
     run(backup.env("COTERIE_CTL_PASSWORD", PASSWORD), "a backup");
 }
 
-/// A browser and three nodes fill two cores.
+/// Two browsers with their nodes would overload two cores.
 static TURN: Mutex<()> = Mutex::new(());
 
 /// Returns the command that runs a script of `browser/`.

@@ -74,22 +74,29 @@ fn reads_of_streams_that_cannot_block_are_forwarded_together_and_outlast_their_l
     const READS: usize = 20;
     let mut cluster = Cluster::start(Setup::new(3, Link::Loopback).flag("layout", "single"));
     let leader = cluster.only_leader();
-    let [mut client, mut observer] = [(); 2].map(|()| cluster.client((leader + 1) % 3));
+    // One of the two becomes the leader, and the other sends its batch again.
+    let followers = [1, 2].map(|it| (leader + it) % 3);
+    let mut clients = followers.map(|it| cluster.client(it));
     for number in 1..=READS {
-        client.run(&format!("XADD s {number} f v"));
+        clients[number % 2].run(&format!("XADD s {number} f v"));
     }
     cluster.stop(leader);
     let read = |after| format!("XREAD COUNT 1 STREAMS s {after}\r\n");
     let pipeline = String::from_iter((0..READS).map(read));
-    client.send(pipeline.as_bytes()).unwrap();
-    wait_until("all reads are forwarded", || {
-        let counts = observer.run("INFO commandstats").text();
-        counts.contains(&format!("cmdstat_xread:calls={READS},"))
-    });
+    for (follower, client) in followers.into_iter().zip(&mut clients) {
+        client.send(pipeline.as_bytes()).unwrap();
+        wait_until("all reads are forwarded", || {
+            let counts = cluster.client(follower).run("INFO commandstats").text();
+            counts.contains(&format!("cmdstat_xread:calls={READS},"))
+        });
+        assert_eq!(cluster.sees_down(follower, leader), Some(false));
+    }
     cluster.kill(leader);
-    for number in 1..=READS {
-        let expected = format!(r#"[["s", [["{number}-0", ["f", "v"]]]]]"#);
-        assert_eq!(client.read().to_string(), expected);
+    for client in &mut clients {
+        for number in 1..=READS {
+            let expected = format!(r#"[["s", [["{number}-0", ["f", "v"]]]]]"#);
+            assert_eq!(client.read().to_string(), expected);
+        }
     }
 }
 

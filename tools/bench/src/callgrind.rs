@@ -19,6 +19,8 @@ use crate::{
 /// The library of `tools/slow-clock`, which also describes the file of its schedule.
 const SLOW_CLOCK: &str = "libcoterie_slow_clock.so";
 const SCHEDULE: &str = "schedule";
+/// The clocks become slow so much later. If a server had read a time beyond that moment, its clock would go back.
+const AHEAD_NS: i64 = 500_000_000;
 const SLOWED: [ClockId; 5] = [
     ClockId::Realtime,
     ClockId::Monotonic,
@@ -63,7 +65,7 @@ impl Callgrind {
         let schedule = schedule.context(what)?;
         for clock in SLOWED {
             let now = clock_gettime(clock);
-            let bytes = (now.tv_sec * 1_000_000_000 + now.tv_nsec).to_ne_bytes();
+            let bytes = (now.tv_sec * 1_000_000_000 + now.tv_nsec + AHEAD_NS).to_ne_bytes();
             (schedule.write_all_at(&bytes, (clock as usize * bytes.len()) as u64)).context(what)?;
         }
         (pids.iter()).try_for_each(|pid| self.tell(*pid, &["instrumentation", "on"]))

@@ -66,7 +66,11 @@ unsafe extern "C" fn clock_nanosleep(
             0 => Schedule::get().real_duration(*time),
             _ => Schedule::get().real_deadline(*time),
         };
-        original!(c"clock_nanosleep": ClockNanosleep, clock, flags, &time, left)
+        let status = original!(c"clock_nanosleep": ClockNanosleep, clock, flags, &time, left);
+        if let (libc::EINTR, 0, Some(left)) = (status, flags & libc::TIMER_ABSTIME, left.as_mut()) {
+            *left = Schedule::get().slow_duration(*left);
+        }
+        status
     }
 }
 

@@ -56,6 +56,10 @@ impl Schedule {
         }
     }
 
+    pub fn slow_duration(&self, real: timespec) -> timespec {
+        time(nanoseconds(real) / i64::from(self.factor()))
+    }
+
     pub fn real_duration(&self, slow: timespec) -> timespec {
         time(nanoseconds(slow).saturating_mul(self.factor().into()))
     }

@@ -1,7 +1,7 @@
 //! Function libraries of a node, the file that stores them, and the functions that are running.
 //!
 //! Every change rewrites the whole file: it is written under another name and renamed once it is on disk.
-//! Libraries are few and rarely change, and belong to no partition of the log.
+//! Libraries rarely change, and belong to no partition of the log.
 
 mod catalogue;
 mod libraries;
@@ -111,7 +111,8 @@ impl Functions {
         self.catalogue.lock().is_newer(change)
     }
 
-    /// Merges changes from another node or the file, each with the result of loading its code. A call goes through all libraries.
+    /// Merges changes from another node or the file, each with the result of loading its code. This rebuilds the index
+    /// of all libraries, so pass many changes at once.
     pub fn merge(&self, changes: Vec<(Change, Option<Library>)>) {
         let mut catalogue = self.catalogue.lock();
         catalogue.merge(changes);

@@ -43,7 +43,7 @@ pub(super) struct Linux;
 impl Calls for Linux {
     #[inline]
     fn uptime(&self) -> Timespec {
-        // All clocks go through the C library, so that a preloaded one can slow them alike to count instructions.
+        // Through the C library, like `Instant`, so that `tools/slow-clock` slows leases and timers alike.
         let mut now = libc::timespec::default();
         // SAFETY: the call writes only to `now`.
         let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut now) };
