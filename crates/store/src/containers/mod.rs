@@ -56,6 +56,9 @@ pub(crate) fn splice(bytes: &mut Vec<u8>, place: std::ops::Range<usize>, new: &[
     if new.len() > gone {
         reserve_to_class(bytes, new.len() - gone);
         bytes.extend_from_slice(&new[gone..]);
+        if place.start == old_length {
+            return;
+        }
     }
     if new.len() != gone {
         bytes.copy_within(place.end..old_length, place.start + new.len());
