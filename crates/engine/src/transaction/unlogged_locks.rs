@@ -35,23 +35,29 @@ impl Engine {
     pub fn with_active_intents(&self) -> (Vec<PartitionId>, LogOffset) {
         coterie_base::test_hooks::inject_bug!(ReadsPastActiveIntents, return Default::default());
         let locks = &self.unlogged_locks;
-        let has_one = |id: &PartitionId| {
-            let may_exist = &locks.may_exist[id.index()];
-            may_exist.load(Acquire)
-                && self.store.try_lock(*id).is_none_or(|mut partition| {
-                    let intents = partition.intents_mut();
-                    let exists = intents.is_some_and(|it| it.all.values().any(|it| it.is_active()));
-                    if !exists {
-                        (locks.logged_until).fetch_max(self.log.appended().to_u64(), Release);
-                        may_exist.store(false, Release);
-                    }
-                    exists
-                })
-        };
-        let partitions = Vec::from_iter(self.store.ids().filter(has_one));
+        let mut partitions = Vec::new();
+        for (may_exist, id) in locks.may_exist.iter().zip(self.store.ids()) {
+            if may_exist.load(Acquire) && self.may_have_active_intent(id) {
+                partitions.push(id);
+            }
+        }
         (
             partitions,
             LogOffset::from_u64(locks.logged_until.load(Acquire)),
         )
+    }
+
+    /// Looks into a partition unless it is locked, and clears its mark if it has none.
+    fn may_have_active_intent(&self, id: PartitionId) -> bool {
+        let (locks, Some(mut partition)) = (&self.unlogged_locks, self.store.try_lock(id)) else {
+            return true;
+        };
+        let intents = partition.intents_mut();
+        let exists = intents.is_some_and(|it| it.all.values().any(|it| it.is_active()));
+        if !exists {
+            (locks.logged_until).fetch_max(self.log.appended().to_u64(), Release);
+            locks.may_exist[id.index()].store(false, Release);
+        }
+        exists
     }
 }
