@@ -13,6 +13,7 @@ use coterie_engine::links::Linking;
 use coterie_engine::{Scope, Transaction};
 use coterie_protocol::{DatabaseId, Request};
 use coterie_store::Store;
+use smallvec::SmallVec;
 
 use super::idempotency::Once;
 use crate::admission::{Source, admit};
@@ -78,7 +79,7 @@ impl Opening<'_> {
 #[derive(Default)]
 pub struct Reach<'k> {
     /// Keys whose partitions must be locked.
-    pub keys: Vec<&'k [u8]>,
+    pub keys: SmallVec<&'k [u8], 4>,
     /// Whether all partitions must be locked.
     pub everything: bool,
     /// Whether other keys of their partitions may be used, too.
@@ -201,7 +202,7 @@ impl<'u> ClientTransaction<'u> {
         moment.client = session.origin.client.id;
         moment.database = session.origin.database;
         let named = || Named {
-            keys: (!reach.everything).then(|| reach.keys.clone()),
+            keys: (!reach.everything).then(|| reach.keys.to_vec()),
             writes: true,
             // Transactions that are forwarded by themselves are offloaded however short they are.
             narrows: !reach.is_open && !session.origin.forwarded,
