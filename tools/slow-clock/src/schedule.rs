@@ -4,8 +4,7 @@
 //! ready. `COTERIE_SLOW_CLOCK` names it. For each of the first eight clock IDs, it has the reading at that moment: nanoseconds
 //! as an `i64` in native byte order. Until then, the moment is `i64::MAX`.
 
-use std::fs::File;
-use std::os::fd::AsRawFd;
+use std::ptr::{NonNull, null_mut};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -21,12 +20,7 @@ pub struct Schedule([AtomicI64; 8]);
 impl Schedule {
     pub fn get() -> &'static Schedule {
         static UNSHARED: Schedule = Schedule([const { AtomicI64::new(i64::MAX) }; 8]);
-        static SCHEDULE: LazyLock<&Schedule> = LazyLock::new(|| {
-            let path = std::env::var_os("COTERIE_SLOW_CLOCK");
-            path.map_or(&UNSHARED, |it| {
-                map(&File::open(it).expect("COTERIE_SLOW_CLOCK names a file"))
-            })
-        });
+        static SCHEDULE: LazyLock<&Schedule> = LazyLock::new(|| map().unwrap_or(&UNSHARED));
         *SCHEDULE
     }
 
@@ -76,20 +70,24 @@ impl Schedule {
     }
 }
 
-fn map(file: &File) -> &'static Schedule {
-    let (size, descriptor) = (size_of::<Schedule>(), file.as_raw_fd());
-    // SAFETY: the new mapping is aligned to a page and never removed. Any bytes are a schedule, which is only read atomically.
+/// Maps the file, if one is named. This must not allocate, since an allocator reads the clock while it starts.
+fn map() -> Option<&'static Schedule> {
+    // SAFETY: no server changes its environment while it starts. The new mapping is aligned to a page and never removed. Any
+    // bytes are a schedule, which is only read atomically.
     unsafe {
+        let path = NonNull::new(libc::getenv(c"COTERIE_SLOW_CLOCK".as_ptr()))?;
+        let file = libc::open(path.as_ptr(), libc::O_RDONLY);
         let start = libc::mmap(
-            std::ptr::null_mut(),
-            size,
+            null_mut(),
+            size_of::<Schedule>(),
             libc::PROT_READ,
             libc::MAP_SHARED,
-            descriptor,
+            file,
             0,
         );
-        assert_ne!(start, libc::MAP_FAILED, "COTERIE_SLOW_CLOCK can be mapped");
-        &*start.cast()
+        assert_ne!(start, libc::MAP_FAILED, "COTERIE_SLOW_CLOCK names a file");
+        libc::close(file);
+        Some(&*start.cast())
     }
 }
 
