@@ -1,5 +1,7 @@
 //! Pipelines through a node that does not lead their keys.
 
+use std::time::Duration;
+
 use coterie_harness::{Cluster, Connection, Link, Server, Setup, wait_until};
 
 const WRITES: usize = 100;
@@ -89,7 +91,8 @@ fn reads_of_streams_that_cannot_block_are_forwarded_together_and_outlast_their_l
             let counts = cluster.client(follower).run("INFO commandstats").text();
             counts.contains(&format!("cmdstat_xread:calls={READS},"))
         });
-        assert_eq!(cluster.sees_down(follower, leader), Some(false));
+        // One by one, the last could be sent only after a failover had answered the others.
+        assert_eq!(client.read_within(Duration::from_millis(10)), None);
     }
     cluster.kill(leader);
     for client in &mut clients {
