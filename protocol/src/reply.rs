@@ -230,7 +230,8 @@ impl<'a> ReplyWriter<'a> {
             self.out.reserve(bytes);
         } else if wanted > self.out.capacity() {
             // The share of earlier replies doubles in any case, or many small limits would each copy the buffer.
-            let doubled = (2 * self.out.capacity()).min(self.end.saturating_add(self.start));
+            let doubled = (2 * self.out.capacity()).max(256);
+            let doubled = doubled.min(self.end.saturating_add(self.start));
             let most = wanted.max(doubled).max(16);
             let granted = match &mut self.growth {
                 Some(growth) => growth.grant(wanted..=most, wanted - self.start),

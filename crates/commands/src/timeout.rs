@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use coterie_base::long_double;
 use coterie_executor::CommandError;
-use coterie_protocol::text::parse_i64;
+use coterie_protocol::text::{parse_f64, parse_i64};
 use rustc_apfloat::ieee::X87DoubleExtended;
 use rustc_apfloat::{Float, Round, Status};
 
@@ -13,9 +13,12 @@ use rustc_apfloat::{Float, Round, Status};
 /// # Errors
 /// The text is not a number, or it is negative or too large.
 pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
-    // The usual timeouts are whole seconds, and exact without arithmetic in software.
-    if let Some(seconds) = parse_i64(text).and_then(|number| u32::try_from(number).ok()) {
-        return Ok((seconds > 0).then(|| Duration::from_secs(seconds.into())));
+    // The precision of Redis takes arithmetic in software. Except at the extremes, it changes a wait by a millisecond at most.
+    if text.len() <= 32
+        && let Some(seconds @ 0.0..1e9) = parse_f64(text)
+    {
+        let milliseconds = (seconds * 1000.0).ceil() as u64;
+        return Ok((milliseconds > 0).then(|| Duration::from_millis(milliseconds)));
     }
     let seconds = long_double::parse(text).ok_or(CommandError::line(
         "ERR timeout is not a float or out of range",

@@ -349,7 +349,7 @@ impl Store {
         )
     }
 
-    /// Returns a number that grows whenever a replica changes its state, or the term of its position.
+    /// Returns a number that grows whenever a replica changes its state, its vote, whether it leads, or the term of its position.
     #[inline]
     pub fn transitions(&self) -> u64 {
         self.counts.transitions.load(Ordering::Acquire)

@@ -135,7 +135,8 @@ impl<'a> Prefetch<'a> {
             if all.len() + self.targets.len() > PREFETCH_KEYS {
                 self.store.prefetch_all(all);
             }
-            all.extend(self.targets.drain(..));
+            self.targets.iter().for_each(|target| all.push(*target));
+            self.targets.clear();
         });
     }
 

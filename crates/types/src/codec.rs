@@ -70,16 +70,13 @@ impl<'a> Reader<'a> {
     }
 
     fn long_number(&mut self) -> Result<u64, Malformed> {
-        let mut number = 0;
-        for (index, &byte) in self.0.iter().enumerate().take(10) {
-            number |= u64::from(byte & 0x7f) << (7 * index);
-            // The tenth byte has room for one bit.
-            if byte < 0x80 && (index < 9 || byte <= 1) {
-                self.0 = &self.0[index + 1..];
-                return Ok(number);
-            }
-        }
-        Err(Malformed)
+        // With a length that is known, the loop is unrolled without bounds checks.
+        let (number, length) = match self.0.first_chunk::<10>() {
+            Some(longest) => leading_number(longest)?,
+            None => leading_number(self.0)?,
+        };
+        self.0 = &self.0[length..];
+        Ok(number)
     }
 
     #[inline]
@@ -100,4 +97,18 @@ impl<'a> Reader<'a> {
         }
         Ok(head)
     }
+}
+
+/// Returns the varint at the start of at most ten bytes, and its length.
+#[inline(always)]
+fn leading_number(bytes: &[u8]) -> Result<(u64, usize), Malformed> {
+    let mut number = 0;
+    for (index, &byte) in bytes.iter().enumerate() {
+        number |= u64::from(byte & 0x7f) << (7 * index);
+        // The tenth byte has room for one bit.
+        if byte < 0x80 && (index < 9 || byte <= 1) {
+            return Ok((number, index + 1));
+        }
+    }
+    Err(Malformed)
 }

@@ -78,7 +78,12 @@ pub enum PubSubFrame<'a> {
 impl<'a> PubSubFrame<'a> {
     /// Encodes a body.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(64);
+        let mut out = Vec::with_capacity(match self {
+            PubSubFrame::Message {
+                channel, message, ..
+            } => 9 + channel.len() + message.len(),
+            _ => 64,
+        });
         match self {
             PubSubFrame::Interest(interest) => {
                 let flags = u8::from(interest.shard_channels) | u8::from(interest.tracking) << 1;

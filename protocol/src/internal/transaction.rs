@@ -22,7 +22,11 @@ impl<'a> TransactionRequest<'a> {
     /// Encodes the transaction, in the layout described in the module documentation.
     pub fn encode(&self) -> Vec<u8> {
         debug_assert!(u32::try_from(self.watched.len()).is_ok());
-        let mut out = (self.watched.len() as u32).to_le_bytes().to_vec();
+        let keys = self.watched.iter().map(|(key, _)| 12 + key.len());
+        let arguments = self.requests.iter().flatten().map(|it| 4 + it.len());
+        let bytes = 4 + 4 * self.requests.len() + keys.chain(arguments).sum::<usize>();
+        let mut out = Vec::with_capacity(bytes);
+        out.extend_from_slice(&(self.watched.len() as u32).to_le_bytes());
         for (key, fingerprint) in &self.watched {
             out.extend_from_slice(&fingerprint.to_le_bytes());
             put_bytes(&mut out, key);

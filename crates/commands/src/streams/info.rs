@@ -85,7 +85,7 @@ pub fn groups(call: &mut Call<'_, '_>) -> CommandResult {
 }
 
 /// Writes three pairs: the last delivered id, the number of entries read, and the number not read yet.
-fn write_position(reply: &mut ReplyWriter<'_>, group: &Group, progress: &Progress) {
+fn write_position(reply: &mut ReplyWriter<'_>, group: &Group, progress: &Progress<'_>) {
     let state = group.state();
     reply.bulk(b"last-delivered-id");
     write_id(reply, state.last_delivered);

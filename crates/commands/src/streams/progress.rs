@@ -3,31 +3,42 @@
 //! Entries are numbered in the order in which they were added. The numbers are not stored: they follow from the number
 //! of entries ever added and the present length, provided that nothing was deleted in between.
 
+use std::cell::OnceCell;
+
 use coterie_store::{GroupState, StreamId, StreamMark, StreamView};
 
 /// Facts about the present and the deleted entries of a stream.
-pub struct Progress {
-    mark: StreamMark,
+pub struct Progress<'a> {
+    stream: StreamView<'a>,
+    /// It takes a search, which a group that knows its count does without.
+    mark: OnceCell<StreamMark>,
+    max_deleted: StreamId,
     length: u64,
     first: StreamId,
     /// Whether to count like Redis 7.0, which overlooks entries that were removed before a group read them.
     is_7_0: bool,
 }
 
-impl Progress {
+impl<'a> Progress<'a> {
     /// Collects the facts of a stream.
-    pub fn of(stream: StreamView<'_>, is_7_0: bool) -> Self {
+    pub fn of(stream: StreamView<'a>, is_7_0: bool) -> Self {
         Progress {
-            mark: stream.mark(),
+            stream,
+            mark: OnceCell::new(),
+            max_deleted: stream.max_deleted_id(),
             length: stream.len() as u64,
             first: stream.id_at(0).unwrap_or_default(),
             is_7_0,
         }
     }
 
+    fn mark(&self) -> StreamMark {
+        *self.mark.get_or_init(|| self.stream.mark())
+    }
+
     /// Whether the entry with this id or a later one may have been deleted.
     fn has_gaps_from(&self, id: StreamId) -> bool {
-        let deleted = self.mark.max_deleted_id;
+        let deleted = self.max_deleted;
         let is_before_all = deleted == StreamId::MIN || deleted < self.first;
         self.length > 0 && !is_before_all && id <= deleted
     }
@@ -38,7 +49,7 @@ impl Progress {
             last_id,
             entries_added: added,
             max_deleted_id: deleted,
-        } = self.mark;
+        } = self.mark();
         if added == 0 {
             return Some(0);
         }
@@ -66,7 +77,7 @@ impl Progress {
         };
         match state.entries_read {
             Some(read) if is_next => state.entries_read = Some(read.wrapping_add(1)),
-            _ if self.mark.entries_added > 0 => state.entries_read = self.number_of(id),
+            _ if self.mark().entries_added > 0 => state.entries_read = self.number_of(id),
             _ => {}
         }
         state.last_delivered = id;
@@ -74,11 +85,11 @@ impl Progress {
 
     /// Returns how many entries a group has not read yet, if that can be determined.
     pub fn lag(&self, state: GroupState) -> Option<i64> {
-        let added = self.mark.entries_added;
+        let added = self.mark().entries_added;
         if added == 0 {
             return Some(0);
         }
-        let is_before_all = state.last_delivered.max(self.mark.max_deleted_id) < self.first;
+        let is_before_all = state.last_delivered.max(self.max_deleted) < self.first;
         if !self.is_7_0 && (self.length == 0 || is_before_all) {
             return Some(self.length as i64);
         }

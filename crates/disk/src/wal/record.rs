@@ -210,16 +210,19 @@ fn internal_header(version: u64) -> RecordHeader {
     }
 }
 
+#[inline]
 fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }
 
+#[inline]
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }
 
+#[inline]
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    (u64::from(u32_at(bytes, at + 4)) << 32) | u64::from(u32_at(bytes, at))
+    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
 /// Whether the bytes at `at` contain this place as their position, like a record. A cheap check, no proof.
@@ -230,6 +233,7 @@ pub(crate) fn claims_place(bytes: &[u8], segment: u32, at: usize) -> bool {
 }
 
 /// Returns the value of the length field at `at`, which includes the header; 0 if the field is cut off.
+#[inline]
 pub(crate) fn announced_length(bytes: &[u8], at: usize) -> usize {
     if at + 4 <= bytes.len() {
         u32_at(bytes, at) as usize

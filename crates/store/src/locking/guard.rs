@@ -19,13 +19,15 @@ impl PartitionGuard<'_> {
         };
         let before = phase(linearizable);
         let result = linearizable.change_replica(change);
-        if phase(linearizable) != before {
-            self.counts.transitions.fetch_add(1, Ordering::AcqRel);
-        }
+        let mut is_transition = phase(linearizable) != before;
         if let Some(replica) = linearizable.replica() {
-            let leads = if replica.leads() { LEADS } else { 0 };
-            self.voted_term
-                .store(replica.voted_term().to_bits() | leads, Ordering::Release);
+            let vote = replica.voted_term().to_bits() | if replica.leads() { LEADS } else { 0 };
+            is_transition |= self.voted_term.load(Ordering::Relaxed) != vote;
+            self.voted_term.store(vote, Ordering::Release);
+        }
+        // Last, so that whoever sees the new count also sees the new vote.
+        if is_transition {
+            self.counts.transitions.fetch_add(1, Ordering::AcqRel);
         }
         result
     }
@@ -122,6 +124,7 @@ impl PartitionGuard<'_> {
             .get_mut(ConsistencyMode::Linearizable)
             .end_replica();
         self.voted_term.store(0, Ordering::Release);
+        self.counts.transitions.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Makes all databases eventually consistent, if the partition was written by a version that implied this mode without

@@ -148,6 +148,19 @@ fn bytes_of_pending(consumer: usize) -> usize {
     bytes_of::<Pending>(consumer) + 3 * size_of::<StreamId>() + size_of::<u64>() + 2 * NODE_SHARE
 }
 
+/// Returns the group or consumer with a name. If it is missing, it is created and added to `bytes`.
+fn named<'m, T: Default>(
+    all: &'m mut BTreeMap<Box<[u8]>, T>,
+    name: &[u8],
+    bytes: &mut usize,
+) -> &'m mut T {
+    if !all.contains_key(name) {
+        *bytes += bytes_of::<T>(name.len());
+        all.insert(name.into(), T::default());
+    }
+    all.get_mut(name).expect("it exists by now")
+}
+
 impl Groups {
     /// The groups that are visible to clients, in order of their names.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &Group)> {
@@ -163,107 +176,98 @@ impl Groups {
         self.groups.get(name).filter(|group| group.state.is_some())
     }
 
-    /// Updates the index for a new attribute. The old one must have been removed first. Invalid attributes are
-    /// ignored.
+    /// Updates the index for a new attribute. Invalid attributes are ignored.
     pub fn set(&mut self, name: &[u8], value: &[u8]) {
         match Attribute::decode(name) {
-            Some(Attribute::Group(group)) => {
-                self.group(group).state = GroupState::decode(value);
+            Some(Attribute::Group(group)) if let Some(state) = GroupState::decode(value) => {
+                named(&mut self.groups, group, &mut self.bytes).state = Some(state);
             }
-            Some(Attribute::Consumer(group, consumer)) => {
-                self.set_consumer(group, consumer, ConsumerState::decode(value));
+            Some(Attribute::Consumer(group, consumer))
+                if let Some(state) = ConsumerState::decode(value) =>
+            {
+                self.set_consumer(group, consumer, Some(state));
             }
-            Some(Attribute::Pending(group, id)) => {
-                let Some(state) = PendingState::decode(value) else {
-                    return;
-                };
-                let consumer = state.consumer;
-                self.consumer(group, consumer).pending.insert(id);
+            Some(Attribute::Pending(group, id))
+                if let Some(state) = PendingState::decode(value) =>
+            {
+                let group = named(&mut self.groups, group, &mut self.bytes);
+                let consumer = named(&mut group.consumers, state.consumer, &mut self.bytes);
+                consumer.pending.insert(id);
                 let pending = Pending {
-                    consumer: consumer.into(),
+                    consumer: state.consumer.into(),
                     delivered_ms: state.delivered_ms,
                     deliveries: state.deliveries,
                 };
-                self.bytes += bytes_of_pending(consumer.len());
-                let group = self.group(group);
+                self.bytes += bytes_of_pending(state.consumer.len());
                 group.by_delivery.insert((state.delivered_ms, id));
                 group.pending.insert(id, pending);
             }
-            Some(Attribute::Mark) => {}
+            Some(_) => self.remove(name),
             None => self.producers.set(name, value),
         }
-        self.forget_unknown(name);
+    }
+
+    /// Updates the index for another value of an attribute.
+    pub fn replace(&mut self, name: &[u8], value: &[u8]) {
+        // The states of groups and consumers are indexed by their names alone.
+        if matches!(Attribute::decode(name), Some(Attribute::Pending(..)) | None) {
+            self.remove(name);
+        }
+        self.set(name, value);
     }
 
     /// Updates the index for a removed attribute.
     pub fn remove(&mut self, name: &[u8]) {
         match Attribute::decode(name) {
-            Some(Attribute::Group(group)) => self.group(group).state = None,
+            Some(Attribute::Group(group)) => {
+                named(&mut self.groups, group, &mut self.bytes).state = None;
+                self.forget_group(group);
+            }
             Some(Attribute::Consumer(group, consumer)) => {
                 self.set_consumer(group, consumer, None);
+                self.forget_consumer(group, consumer);
             }
-            Some(Attribute::Pending(group, id)) => {
-                if let Some(pending) = self.group(group).pending.remove(&id) {
-                    self.group(group)
-                        .by_delivery
-                        .remove(&(pending.delivered_ms, id));
+            Some(Attribute::Pending(name, id)) => {
+                let Some(group) = self.groups.get_mut(name) else {
+                    return;
+                };
+                if let Some(pending) = group.pending.remove(&id) {
+                    group.by_delivery.remove(&(pending.delivered_ms, id));
                     self.bytes -= bytes_of_pending(pending.consumer.len());
-                    let consumer = self.consumer(group, &pending.consumer);
+                    let consumer = named(&mut group.consumers, &pending.consumer, &mut self.bytes);
                     consumer.pending.remove(&id);
                     if consumer.is_unknown() {
-                        self.forget_consumer(group, &pending.consumer);
+                        self.forget_consumer(name, &pending.consumer);
                     }
                 }
             }
             Some(Attribute::Mark) => {}
             None => self.producers.remove(name),
         }
-        self.forget_unknown(name);
-    }
-
-    fn group(&mut self, name: &[u8]) -> &mut Group {
-        if !self.groups.contains_key(name) {
-            self.bytes += bytes_of::<Group>(name.len());
-            self.groups.insert(name.into(), Group::default());
-        }
-        self.groups.get_mut(name).expect("it exists by now")
-    }
-
-    fn consumer(&mut self, group: &[u8], name: &[u8]) -> &mut Consumer {
-        if !self.group(group).consumers.contains_key(name) {
-            self.bytes += bytes_of::<Consumer>(name.len());
-        }
-        let consumers = &mut self.group(group).consumers;
-        consumers.entry(name.into()).or_default()
     }
 
     fn set_consumer(&mut self, group: &[u8], name: &[u8], state: Option<ConsumerState>) {
-        let old = std::mem::replace(&mut self.consumer(group, name).state, state);
-        let count = &mut self.group(group).consumer_count;
-        *count = *count + usize::from(state.is_some()) - usize::from(old.is_some());
+        let group = named(&mut self.groups, group, &mut self.bytes);
+        let consumer = named(&mut group.consumers, name, &mut self.bytes);
+        let old = std::mem::replace(&mut consumer.state, state);
+        group.consumer_count += usize::from(state.is_some());
+        group.consumer_count -= usize::from(old.is_some());
     }
 
+    /// Removes a consumer, and then its group, if nothing of them is left.
     fn forget_consumer(&mut self, group: &[u8], name: &[u8]) {
-        let consumers = &mut self.group(group).consumers;
+        let consumers = &mut named(&mut self.groups, group, &mut self.bytes).consumers;
         if consumers.get(name).is_some_and(Consumer::is_unknown) {
             consumers.remove(name);
             self.bytes -= bytes_of::<Consumer>(name.len());
+            self.forget_group(group);
         }
     }
 
-    /// Removes the consumer and the group that an attribute belongs to, if nothing else of them is left.
-    fn forget_unknown(&mut self, name: &[u8]) {
-        let group = match Attribute::decode(name) {
-            Some(Attribute::Consumer(group, consumer)) => {
-                self.forget_consumer(group, consumer);
-                group
-            }
-            Some(Attribute::Group(group) | Attribute::Pending(group, _)) => group,
-            Some(Attribute::Mark) | None => return,
-        };
-        if self.groups.get(group).is_some_and(Group::is_unknown) {
-            self.groups.remove(group);
-            self.bytes -= bytes_of::<Group>(group.len());
+    fn forget_group(&mut self, name: &[u8]) {
+        if self.groups.get(name).is_some_and(Group::is_unknown) {
+            self.groups.remove(name);
+            self.bytes -= bytes_of::<Group>(name.len());
         }
     }
 

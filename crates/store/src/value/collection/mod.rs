@@ -283,8 +283,7 @@ impl Collection {
             self.forget_expiry(element, expired_at);
             self.note_expiry(element, expire_at);
             if let Some(groups) = &mut self.groups {
-                groups.remove(element);
-                groups.set(element, value);
+                groups.replace(element, value);
             }
             return;
         }

@@ -103,10 +103,8 @@ pub struct StreamMark {
 impl StreamMark {
     /// Encodes the value of [`Attribute::Mark`].
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.last_id.to_bytes().to_vec();
-        bytes.extend_from_slice(&self.entries_added.to_be_bytes());
-        bytes.extend_from_slice(&self.max_deleted_id.to_bytes());
-        bytes
+        let (last, deleted) = (self.last_id.to_bytes(), self.max_deleted_id.to_bytes());
+        [&last[..], &self.entries_added.to_be_bytes(), &deleted].concat()
     }
 
     /// Decodes the value of its attribute.
@@ -132,9 +130,8 @@ pub struct GroupState {
 impl GroupState {
     /// Encodes the value of [`Attribute::Group`].
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.last_delivered.to_bytes().to_vec();
-        bytes.extend_from_slice(&self.entries_read.unwrap_or(u64::MAX).to_be_bytes());
-        bytes
+        let read = self.entries_read.unwrap_or(u64::MAX);
+        [&self.last_delivered.to_bytes()[..], &read.to_be_bytes()].concat()
     }
 
     /// Decodes the value of its attribute.
@@ -217,10 +214,8 @@ impl<'a> PendingState<'a> {
 
     /// Encodes the value of [`Attribute::Pending`].
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = self.delivered_ms.to_be_bytes().to_vec();
-        bytes.extend_from_slice(&self.deliveries.to_be_bytes());
-        bytes.extend_from_slice(self.consumer);
-        bytes
+        let numbers = [self.delivered_ms, self.deliveries].map(u64::to_be_bytes);
+        [numbers.as_flattened(), self.consumer].concat()
     }
 
     /// Decodes the value of its attribute.
@@ -253,16 +248,17 @@ const MARK: &[u8] = &[0];
 impl<'a> Attribute<'a> {
     /// Encodes the name for an effect: a tag, then the length of the group's name and the name, then the rest.
     pub fn encode(&self) -> Vec<u8> {
-        let (tag, group, rest) = match self {
+        let (tag, group, rest): (u8, &[u8], &[u8]) = match *self {
             Attribute::Mark => return MARK.to_vec(),
-            Attribute::Group(group) => (1, *group, Vec::new()),
-            Attribute::Consumer(group, consumer) => (2, *group, consumer.to_vec()),
-            Attribute::Pending(group, id) => (3, *group, id.to_bytes().to_vec()),
+            Attribute::Group(group) => (1, group, &[]),
+            Attribute::Consumer(group, consumer) => (2, group, consumer),
+            Attribute::Pending(group, id) => (3, group, &id.to_bytes()),
         };
-        let mut name = vec![tag];
+        let mut name = Vec::with_capacity(5 + group.len() + rest.len());
+        name.push(tag);
         name.extend_from_slice(&(group.len() as u32).to_be_bytes());
         name.extend_from_slice(group);
-        name.extend_from_slice(&rest);
+        name.extend_from_slice(rest);
         name
     }
 
@@ -401,6 +397,11 @@ impl<'a> StreamView<'a> {
         mark.entries_added = mark.entries_added.saturating_add(since.len() as u64);
         mark.last_id = mark.last_id.max(self.top_id());
         mark
+    }
+
+    /// The highest ID that was deleted, which unlike the rest of the mark takes no search.
+    pub fn max_deleted_id(self) -> StreamId {
+        self.written_mark().max_deleted_id
     }
 
     pub(crate) fn written_mark(self) -> StreamMark {
