@@ -90,6 +90,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "base",
         &[
+            "atomic_bits",
             "version",
             "cluster_version",
             "redis_version",

@@ -35,15 +35,15 @@ pub struct Steady {
 
 impl Steady {
     fn system_micros(&self) -> u64 {
-        Clock::Offset(self.offset_ms.load(Ordering::Relaxed)).now_micros()
+        system_micros(self.offset_ms.load(Ordering::Relaxed))
     }
 
-    fn now_micros(&self) -> u64 {
+    fn now_micros(&self, uptime_ns: Option<u64>) -> u64 {
         let (system, booted) = (self.system_micros(), self.booted_us.load(Ordering::Relaxed));
         if booted == 0 {
             return system;
         }
-        let expected = booted + now_ns() / 1000;
+        let expected = booted + uptime_ns.unwrap_or_else(now_ns) / 1000;
         match system.abs_diff(expected) > JUMP_US {
             true => expected,
             false => system,
@@ -63,23 +63,25 @@ impl Steady {
 impl Clock {
     /// Milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
+        self.now_ms_with(None)
+    }
+
+    /// The same for a caller that may have just read [`now_ns`], which spares a steady clock that reading.
+    pub fn now_ms_with(&self, uptime_ns: Option<u64>) -> u64 {
         match self {
-            Clock::System | Clock::Offset(_) | Clock::Steady(_) => self.now_micros() / 1000,
+            Clock::System | Clock::Offset(_) => self.now_micros() / 1000,
             Clock::Manual(now) => now.load(Ordering::Relaxed),
+            Clock::Steady(steady) => steady.now_micros(uptime_ns) / 1000,
         }
     }
 
     /// Microseconds since the Unix epoch.
     pub fn now_micros(&self) -> u64 {
         match self {
-            Clock::System => SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .map_or(0, |elapsed| elapsed.as_micros() as u64),
-            Clock::Offset(offset_ms) => Clock::System
-                .now_micros()
-                .saturating_add_signed(offset_ms.saturating_mul(1000)),
+            Clock::System => system_micros(0),
+            Clock::Offset(offset_ms) => system_micros(*offset_ms),
             Clock::Manual(now) => now.load(Ordering::Relaxed) * 1000,
-            Clock::Steady(steady) => steady.now_micros(),
+            Clock::Steady(steady) => steady.now_micros(None),
         }
     }
 
@@ -104,6 +106,12 @@ impl Clock {
             steady.agree(checked_ms);
         }
     }
+}
+
+fn system_micros(offset_ms: i64) -> u64 {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
+    let micros = elapsed.map_or(0, |elapsed| elapsed.as_micros() as u64);
+    micros.saturating_add_signed(offset_ms.saturating_mul(1000))
 }
 
 /// Returns the time since the machine was started, in nanoseconds. It never jumps, and goes on while the machine sleeps.

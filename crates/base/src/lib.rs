@@ -6,6 +6,7 @@
 //! This crate is internal, and may change in any version.
 
 pub mod allocator;
+pub mod atomic_bits;
 pub mod audit;
 pub mod clock;
 pub mod cluster_version;

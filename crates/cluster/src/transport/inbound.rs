@@ -22,7 +22,7 @@ use super::error::{Ended, SendError};
 use super::handshake::{self, Opened, PeerIdentity};
 use super::output::Output;
 use super::session::{UNASKED, ticks};
-use super::stream::{FrameReader, Silence, farewell, write_queued};
+use super::stream::{FrameReader, Silence, farewell, on_its_timer, write_queued};
 use super::traffic::{Counts, Traffic};
 use super::{CallId, Handler, Options, Shared};
 
@@ -212,7 +212,7 @@ impl Inbound {
         ));
         let ended = coterie_base::test_hooks::select! {
             ended = self.read(shared, &mut reader) => ended,
-            ended = self.watch(shared) => ended,
+            ended = on_its_timer(self.watch(shared)) => ended,
             ended = &mut writing => return ended,
         };
         if let Ended::Refusing(refusal) = &ended {

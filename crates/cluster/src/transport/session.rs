@@ -1,7 +1,6 @@
 //! One connection that this node opened, after its handshake.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize};
@@ -12,6 +11,7 @@ use coterie_base::lock::Mutex;
 use coterie_base::working_memory::SMALL_BYTES;
 use coterie_protocol::internal::handshake::clock_offset_ms;
 use coterie_protocol::internal::{Frame, Kind, Reason, Refusal, Service};
+use foldhash::fast::FixedState;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ use super::error::{CallError, Ended, SendError};
 use super::handshake::{Opened, PeerIdentity, check_clock};
 use super::output::Output;
 use super::round_trip::RoundTrip;
-use super::stream::{FrameReader, Silence, farewell, write_queued};
+use super::stream::{FrameReader, Silence, farewell, on_its_timer, write_queued};
 use super::traffic::Traffic;
 use super::{CallId, Handler, IDLE_PERIOD, Shared};
 
@@ -42,7 +42,7 @@ pub(super) struct LinkSession {
     pub(super) silence: Silence,
     pub(super) since: Instant,
     /// The hasher has no random key, so that calls break in the same order whenever a simulation is replayed.
-    calls: Mutex<HashMap<CallId, Caller, BuildHasherDefault<DefaultHasher>>>,
+    calls: Mutex<HashMap<CallId, Caller, FixedState>>,
     call_limit: usize,
     next_call: Arc<AtomicU64>,
     round_trip_us: AtomicU64,
@@ -84,12 +84,12 @@ impl LinkSession {
         self.output.push(Kind::Send, service as u8, 0, body)
     }
 
-    /// Queues a call at once. The result waits for its reply.
     /// Returns whether another call can be queued.
     pub(super) fn has_room(&self) -> bool {
         self.calls.lock().len() < self.call_limit && self.output.has_room()
     }
 
+    /// Queues a call at once. The result waits for its reply.
     pub(super) fn call(
         self: Arc<Self>,
         service: Service,
@@ -163,7 +163,7 @@ impl LinkSession {
         ));
         let ended = coterie_base::test_hooks::select! {
             ended = self.read(shared, &mut reader, traffic) => ended,
-            ended = self.ping(shared, is_watched) => ended,
+            ended = on_its_timer(self.ping(shared, is_watched)) => ended,
             ended = &mut writing => return ended,
         };
         if let Ended::Refusing(refusal) = &ended {
@@ -314,6 +314,8 @@ impl Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        self.session.calls.lock().remove(&self.id);
+        if !self.reply.is_terminated() {
+            self.session.calls.lock().remove(&self.id);
+        }
     }
 }

@@ -8,8 +8,10 @@ use bytes::Bytes;
 use coterie_protocol::internal::codec::{self, DecodeError, Event, FrameDecoder};
 use coterie_protocol::internal::{Frame, Reason, Refusal};
 use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::task::coop::unconstrained;
+use tokio::time::{sleep, timeout};
 use tokio_util::codec::FramedRead;
 
 use super::encryption::{self, ReadHalf, WriteHalf};
@@ -125,15 +127,20 @@ pub(super) async fn write_queued(
     while output.take(&mut buffer).await {
         let mut sent = 0;
         while sent < buffer.len() {
-            match timeout(stuck_after(), write_some(half, &buffer[sent..])).await {
-                Ok(Ok(0)) => return Ended::ByPeer,
-                Ok(Ok(count)) => {
+            let written = tokio::select! {
+                biased;
+                written = write_some(half, &buffer[sent..]) => written,
+                // Most writes succeed at once, and need no timer.
+                () = async { sleep(stuck_after()).await } => return Ended::Stuck,
+            };
+            match written {
+                Ok(0) => return Ended::ByPeer,
+                Ok(count) => {
                     sent += count;
                     traffic.add_sent(count);
                     output.sent(count);
                 }
-                Ok(Err(error)) => return Ended::Io(error),
-                Err(_) => return Ended::Stuck,
+                Err(error) => return Ended::Io(error),
             }
         }
     }
@@ -145,6 +152,13 @@ async fn write_some(half: &mut WriteHalf, bytes: &[u8]) -> io::Result<usize> {
     let count = half.write(bytes).await?;
     half.flush().await?;
     Ok(count)
+}
+
+/// Runs the periodic checks of a connection, whose task is polled for each frame. They are polled only once they are woken.
+pub(super) async fn on_its_timer(checks: impl Future<Output = Ended>) -> Ended {
+    // If it ran out of budget, its wakeup would be left with a worker that a script may hold up.
+    let mut only = FuturesUnordered::from_iter([unconstrained(checks)]);
+    only.next().await.expect("it has one future")
 }
 
 /// Closes the queue, and gives the writer time to finish and the peer time to read (each up to [`LINGER`]).

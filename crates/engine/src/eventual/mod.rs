@@ -139,7 +139,7 @@ impl Engine {
             self.log.appended()
         };
         self.unlock(guards);
-        self.notify_remote_changes(database, effects);
+        self.notify_remote_changes([(database, effects)]);
         Ok(offset)
     }
 
@@ -171,7 +171,7 @@ impl Engine {
             self.waited_keys.changed(database, state);
         }
         self.unlock(guards);
-        self.notify_remote_changes(database, state);
+        self.notify_remote_changes([(database, state)]);
         Ok(())
     }
 

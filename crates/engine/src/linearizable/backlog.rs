@@ -237,7 +237,7 @@ impl Engine {
         let own = self.log_followed(&change, version, effects);
         backlog.waiting.push_back((change, effects.into()));
         drop(all);
-        self.notify_remote_changes(change.database, effects);
+        self.notify_remote_changes([(change.database, effects)]);
         Some(Ok(Some(own)))
     }
 
@@ -285,7 +285,7 @@ impl Engine {
         let own = logged.recv().ok();
         if own.is_some() {
             // A client that reads the keys again waits for the lock.
-            self.notify_remote_changes(change.database, effects);
+            self.notify_remote_changes([(change.database, &effects[..])]);
         }
         Ok(own)
     }

@@ -1,6 +1,7 @@
 //! Checks, applies and logs the changes of a partition's leader on another replica.
 
 use std::borrow::Cow;
+use std::range::Range;
 
 use coterie_consensus::{Position, ReplicaState, Term};
 use coterie_disk::wal::{LogOffset, RecordHeader};
@@ -61,6 +62,8 @@ impl Change {
 /// Result of a check of effects.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Checked {
+    /// The database of their first key, and where that lies in their encoding.
+    pub first_key: Option<(DatabaseId, Range<usize>)>,
     /// Their number. Each takes a version.
     pub effects: u64,
     /// The sum of their [`Effect::steps`].
@@ -148,7 +151,7 @@ impl Engine {
         let own = self.log_followed(&change, version, &effects);
         self.waited_keys.changed(database, &effects);
         self.free(guard);
-        self.notify_remote_changes(database, &effects);
+        self.notify_remote_changes([(database, &effects[..])]);
         Some(own)
     }
 
@@ -213,12 +216,15 @@ impl Engine {
         let (mut checked, mut last_key) = (Checked::default(), None);
         let mut reader = Effects::new(database, effects).of(ConsistencyMode::Linearizable);
         while let Some(effect) = reader.next() {
-            let (_, effect) = effect?;
+            let (database, effect) = effect?;
             if let Some(key) = effect.key()
                 && last_key.replace(key) != Some(key)
-                && self.store.partition_of(key) != partition
             {
-                return Err(MalformedEffect { at: 0 });
+                if self.store.partition_of(key) != partition {
+                    return Err(MalformedEffect { at: 0 });
+                }
+                let place = || Some((database, effects.subslice_range(key)?));
+                checked.first_key = checked.first_key.or_else(place);
             }
             checked.effects += 1;
             checked.steps += effect.steps() as u64;

@@ -2,13 +2,13 @@
 //!
 //! All of its partitions stay locked until it is logged, so nobody can tell this from applying the changes one by one.
 
+use std::iter::successors;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use coterie_disk::wal::LogOffset;
-use coterie_protocol::Version;
-use coterie_store::effect::Effects;
+use coterie_protocol::{PartitionId, Version};
 use coterie_store::{PREFETCH_KEYS, Partition, PartitionGuard};
 use rayon::ThreadPool;
 use rayon::prelude::*;
@@ -100,9 +100,8 @@ impl Engine {
             self.waited_keys.changed(part.change.database, part.effects);
         }
         locked.guards.into_iter().for_each(|it| self.free(it));
-        for Step { part, .. } in steps {
-            self.notify_remote_changes(part.change.database, part.effects);
-        }
+        let changes = steps.iter().map(|it| &it.part);
+        self.notify_remote_changes(changes.map(|it| (it.change.database, it.effects)));
         Some((records.partition_point(|(it, _)| it.end <= last), end))
     }
 
@@ -152,15 +151,27 @@ impl Engine {
     }
 
     fn lock_batch(&self, steps: &[Step<'_>]) -> Option<Locked<'_>> {
-        let mut is_named = vec![false; self.store.layout().count().into()];
+        // A bit for each partition, which yields them in the order of locking.
+        let count = usize::from(self.store.layout().count());
+        let mut named = vec![0_u64; count.div_ceil(64)];
         for id in steps.iter().map(|it| it.part.change.partition) {
-            if !std::mem::replace(&mut is_named[id.index()], true) {
+            let (word, bit) = (&mut named[id.index() / 64], 1 << (id.index() % 64));
+            if *word & bit == 0 {
+                *word |= bit;
                 self.store.prefetch_partition(id);
             }
         }
-        let (mut indices, mut waits_since) = (vec![None; is_named.len()], None);
-        let mut guards = Vec::with_capacity(steps.len().min(is_named.len()));
-        for id in self.store.ids().filter(|id| is_named[id.index()]) {
+        let ids = named
+            .into_iter()
+            .zip((0..).step_by(64))
+            .flat_map(|(word, first)| {
+                let words = successors(Some(word), |it| Some(it & it.wrapping_sub(1)));
+                let bits = words.take_while(|it| *it != 0).map(u64::trailing_zeros);
+                bits.map(move |bit| PartitionId((first + bit) as u16))
+            });
+        let (mut indices, mut waits_since) = (vec![None; count], None);
+        let mut guards = Vec::with_capacity(steps.len().min(count));
+        for id in ids {
             indices[id.index()] = Some(guards.len() as u16);
             let wait = || {
                 let since = *waits_since.get_or_insert_with(Instant::now);
@@ -200,10 +211,8 @@ impl Engine {
     /// Applies steps that come with the indices of their partitions.
     fn apply_steps(&self, partitions: &mut [&mut Partition], steps: &[(usize, &Step<'_>)]) {
         Partition::prefetch_locked(steps.iter().filter_map(|(index, Step { part, .. })| {
-            let (database, effect) = Effects::new(part.change.database, part.effects)
-                .next()?
-                .ok()?;
-            Some((&*partitions[*index], database, effect.key()?))
+            let (database, key) = part.checked.first_key?;
+            Some((&*partitions[*index], database, &part.effects[key]))
         }));
         for (index, Step { part, version }) in steps {
             let (partition, change) = (&mut *partitions[*index], &part.change);

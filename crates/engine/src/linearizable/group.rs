@@ -48,9 +48,9 @@ pub(crate) struct Part<'a> {
 impl Part<'_> {
     /// Returns whether one of its effects would hold up a thread.
     pub(crate) fn takes_long(&self, partition: &Partition) -> bool {
-        let mut effects = Effects::new(self.change.database, self.effects).flatten();
+        let effects = || Effects::new(self.change.database, self.effects).flatten();
         self.checked.may_take_long
-            && effects.any(|(database, it)| partition.takes_long(database, &it))
+            && effects().any(|(database, it)| partition.takes_long(database, &it))
     }
 
     /// Appends it as a section of a follower's record, with the version that it has here.
@@ -297,9 +297,7 @@ impl Engine {
 
     fn unlock_parts(&self, parts: &[Part<'_>], guards: Vec<PartitionGuard<'_>>) {
         guards.into_iter().for_each(|guard| self.free(guard));
-        for part in parts {
-            self.notify_remote_changes(part.change.database, part.effects);
-        }
+        self.notify_remote_changes(parts.iter().map(|it| (it.change.database, it.effects)));
     }
 
     /// Applies sections under all of their locks, and logs them as one record (G1).

@@ -91,7 +91,7 @@ impl Engine {
         }
         self.free(guard);
         for change in lacking {
-            self.notify_remote_changes(change.database, &change.effects);
+            self.notify_remote_changes([(change.database, &change.effects[..])]);
         }
         Ok(joined)
     }

@@ -252,7 +252,7 @@ impl Engine {
         let mut cleared = Vec::new();
         Effect::Clear.encode(&mut cleared);
         for database in databases {
-            self.notify_remote_changes(database, &cleared);
+            self.notify_remote_changes([(database, &cleared[..])]);
         }
         is_in_sync
     }

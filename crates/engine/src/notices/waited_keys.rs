@@ -4,7 +4,7 @@
 //! are recorded under the same lock. So no change is missed, although a transaction only checks whether any client
 //! waits at all.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use coterie_base::lock::{Mutex, MutexGuard, place};
@@ -12,6 +12,7 @@ use coterie_base::wakeups::is_held_back;
 use coterie_protocol::DatabaseId;
 use coterie_store::Attribute;
 use coterie_store::effect::{Effect, Effects, Kind};
+use hashbrown::HashMap;
 use tokio::sync::Notify;
 
 /// Place of a waiting client in queues, numbered by arrival.
@@ -25,6 +26,8 @@ struct Key {
     places: usize,
     /// When its stream expires, in Unix milliseconds.
     expire_at: Option<u64>,
+    /// Whether it is in [`Tables::changed`].
+    is_changed: bool,
 }
 
 #[derive(Default)]
@@ -34,9 +37,14 @@ struct Tables {
     /// A queue for each key and kind of value. They share one tree, since most have a single place.
     places: BTreeSet<(u64, Kind, PlaceId)>,
     changed: VecDeque<(DatabaseId, Vec<u8>)>,
-    changed_set: HashSet<(DatabaseId, Vec<u8>)>,
     /// No key expires before this.
     next_expiry: Option<u64>,
+}
+
+impl Tables {
+    fn key(&mut self, database: DatabaseId, name: &[u8]) -> Option<&mut Key> {
+        self.keys.get_mut(&database)?.get_mut(name)
+    }
 }
 
 /// Queues of waiting clients, by key.
@@ -72,6 +80,7 @@ impl WaitedKeys {
                 number: tables.last_number,
                 places: 0,
                 expire_at: None,
+                is_changed: false,
             });
             // A request may name a key twice.
             key.places += usize::from(tables.places.insert((key.number, kind, place)));
@@ -150,13 +159,11 @@ impl WaitedKeys {
     }
 
     fn note(&self, tables: &mut Tables, database: DatabaseId, key: &[u8]) {
-        let known = tables.keys.get(&database);
-        if !known.is_some_and(|known| known.contains_key(key)) {
+        let Some(known) = tables.key(database, key) else {
             return;
-        }
-        let name = (database, key.to_vec());
-        if tables.changed_set.insert(name.clone()) {
-            tables.changed.push_back(name);
+        };
+        if !std::mem::replace(&mut known.is_changed, true) {
+            tables.changed.push_back((database, key.to_vec()));
         }
         // A worker serves the clients itself. A thread that it woke would only get in its way.
         if !self.any_changed.swap(true, Ordering::AcqRel) && !is_held_back() {
@@ -167,11 +174,7 @@ impl WaitedKeys {
     /// Has a stream that clients wait for count as changed once it expires, since an expiry has no effects to tell that.
     pub fn expect_expiry(&self, database: DatabaseId, key: &[u8], at_ms: u64) {
         let tables = &mut *self.tables.lock();
-        if let Some(key) = tables
-            .keys
-            .get_mut(&database)
-            .and_then(|it| it.get_mut(key))
-        {
+        if let Some(key) = tables.key(database, key) {
             key.expire_at = Some(at_ms);
             tables.next_expiry = Some(tables.next_expiry.map_or(at_ms, |it| it.min(at_ms)));
         }
@@ -272,12 +275,14 @@ impl Serving<'_> {
     /// Takes the next changed key; `None` if there are no more.
     pub fn next_key(&self) -> Option<(DatabaseId, Vec<u8>)> {
         let mut tables = self.keys.tables.lock();
-        let Some(name) = tables.changed.pop_front() else {
+        let Some((database, name)) = tables.changed.pop_front() else {
             self.keys.any_changed.store(false, Ordering::Release);
             return None;
         };
-        tables.changed_set.remove(&name);
-        Some(name)
+        if let Some(key) = tables.key(database, &name) {
+            key.is_changed = false;
+        }
+        Some((database, name))
     }
 
     /// Marks a key as changed again, because it has more clients to serve.

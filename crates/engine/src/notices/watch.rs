@@ -212,8 +212,12 @@ impl Engine {
     }
 
     /// Delivers notices of changes that another node made. The partitions must be unlocked.
-    pub(crate) fn notify_remote_changes(&self, database: DatabaseId, effects: &[u8]) {
-        if self.watch.wanted().wants_changes() {
+    pub(crate) fn notify_remote_changes<'e>(
+        &self,
+        changes: impl IntoIterator<Item = (DatabaseId, &'e [u8])>,
+    ) {
+        let is_wanted = self.watch.wanted().wants_changes();
+        for (database, effects) in changes.into_iter().take_while(|_| is_wanted) {
             let mut last_key = None;
             let notices = Effects::new(database, effects).filter_map(|effect| {
                 let (_, effect) = effect.ok()?;

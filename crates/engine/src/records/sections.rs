@@ -68,11 +68,12 @@ impl<'a> Section<'a> {
 
 /// Appends a section whose payload `write` appends.
 pub(crate) fn encode(header: RecordHeader, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    out.push(header.kind);
-    out.extend_from_slice(&header.partition.0.to_le_bytes());
-    out.extend_from_slice(&header.database.0.to_le_bytes());
-    out.extend_from_slice(&header.version.to_bits().to_le_bytes());
-    out.extend_from_slice(&[0; 4]);
+    let mut head = [0; HEADER_BYTES];
+    head[0] = header.kind;
+    head[1..3].copy_from_slice(&header.partition.0.to_le_bytes());
+    head[3..5].copy_from_slice(&header.database.0.to_le_bytes());
+    head[5..13].copy_from_slice(&header.version.to_bits().to_le_bytes());
+    out.extend_from_slice(&head);
     let start = out.len();
     write(out);
     let length = (out.len() - start) as u32;

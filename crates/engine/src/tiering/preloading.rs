@@ -98,12 +98,7 @@ impl Missing {
     pub async fn load(self, engine: &Engine) -> Vec<Loaded> {
         match self.is_empty() {
             true => Vec::new(),
-            false => {
-                engine
-                    .tiering()
-                    .preload(Vec::from_iter(self.addresses))
-                    .await
-            }
+            false => Box::pin(engine.tiering().preload(Vec::from_iter(self.addresses))).await,
         }
     }
 

@@ -310,15 +310,17 @@ impl<'a> Transaction<'a> {
     /// Returns whether a database is kept like the one for which the transaction was begun, so that it can be used, too.
     pub fn has_database(&self, database: DatabaseId) -> bool {
         let mut guards = self.guards.iter();
-        guards.all(|guard| guard.mode_of(database) == guard.mode())
+        !self.engine.store.has_eventual_databases()
+            || guards.all(|guard| guard.mode_of(database) == guard.mode())
     }
 
     /// Returns whether a database takes writes. An eventually consistent one does not while it is closed for a switch of modes.
     pub fn takes_writes(&self, database: DatabaseId) -> bool {
         let mut guards = self.guards.iter();
-        guards.all(|guard| {
-            guard.mode() == ConsistencyMode::Linearizable || !guard.closed().contains(database)
-        })
+        !self.engine.store.has_eventual_databases()
+            || guards.all(|guard| {
+                guard.mode() == ConsistencyMode::Linearizable || !guard.closed().contains(database)
+            })
     }
 
     /// Returns whether this node may change the locked partitions. In a linearizable database, only the leader may. In an

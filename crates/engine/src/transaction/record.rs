@@ -19,6 +19,8 @@ use crate::records::{COORDINATED, EFFECTS, effects_of};
 
 /// Size of the scratch space, in bytes, that is kept after use.
 const KEPT_BYTES: usize = 64 * 1024;
+/// Size with which it begins. Growing to that would cost a small write more than its change.
+const FIRST_BYTES: usize = 256;
 
 /// How a change is rolled back.
 pub(super) enum Undo {
@@ -117,6 +119,7 @@ impl Transaction<'_> {
             self.payload.extend_from_slice(&value);
         }
         if self.version == Version::ZERO {
+            self.payload.reserve(FIRST_BYTES);
             if self.undo.is_some() {
                 self.guards.iter_mut().for_each(|it| it.begin_journal());
             }

@@ -1,16 +1,17 @@
 //! Knows the partitions in which distributed transactions hold locks that no follower knows of (F6).
 
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};
-use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use coterie_base::atomic_bits::AtomicBits;
 use coterie_disk::wal::LogOffset;
 use coterie_protocol::{PartitionId, Partitions};
 
 use crate::Engine;
 
 pub(crate) struct UnloggedLocks {
-    /// Whether each partition may have some. It changes only under the partition's lock.
-    may_exist: Box<[AtomicBool]>,
+    /// The partitions that may have some. A partition's bit changes only under its lock.
+    may_exist: AtomicBits,
     /// The end of the log when a partition was last found to have none any more.
     logged_until: AtomicU64,
 }
@@ -18,7 +19,7 @@ pub(crate) struct UnloggedLocks {
 impl UnloggedLocks {
     pub fn new(partitions: Partitions) -> Self {
         UnloggedLocks {
-            may_exist: partitions.iter().map(|_| false.into()).collect(),
+            may_exist: AtomicBits::new(partitions.count().into()),
             logged_until: 0.into(),
         }
     }
@@ -27,7 +28,7 @@ impl UnloggedLocks {
 impl Engine {
     /// Notes that a partition, which must be locked, gets an active intent.
     pub fn note_active_intent(&self, id: PartitionId) {
-        self.unlogged_locks.may_exist[id.index()].store(true, Release);
+        self.unlogged_locks.may_exist.set(id.index(), true);
     }
 
     /// Returns the partitions that may have an active intent, in ascending order. The intents that the others have had are
@@ -36,10 +37,9 @@ impl Engine {
         coterie_base::test_hooks::inject_bug!(ReadsPastActiveIntents, return Default::default());
         let locks = &self.unlogged_locks;
         let mut partitions = Vec::new();
-        for (may_exist, id) in locks.may_exist.iter().zip(self.store.ids()) {
-            if may_exist.load(Acquire) && self.may_have_active_intent(id) {
-                partitions.push(id);
-            }
+        if !locks.may_exist.is_empty() {
+            let marked = (self.store.ids()).filter(|id| locks.may_exist.contains(id.index()));
+            partitions.extend(marked.filter(|id| self.may_have_active_intent(*id)));
         }
         (
             partitions,
@@ -56,7 +56,7 @@ impl Engine {
         let exists = intents.is_some_and(|it| it.all.values().any(|it| it.is_active()));
         if !exists {
             (locks.logged_until).fetch_max(self.log.appended().to_u64(), Release);
-            locks.may_exist[id.index()].store(false, Release);
+            locks.may_exist.set(id.index(), false);
         }
         exists
     }
