@@ -22,6 +22,9 @@ pub struct Condition {
     pub partitions: Partitions,
 }
 
+/// A second condition takes a move or several replica sets. Room for it would be copied along with each reply.
+pub(crate) type Conditions = SmallVec<Condition, 1>;
+
 /// What of the own log has to be safe.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Local {
@@ -62,7 +65,7 @@ pub struct Barrier {
     /// The own log.
     local: Local,
     /// Replicas.
-    conditions: SmallVec<Condition, 2>,
+    conditions: Conditions,
 }
 
 impl Barrier {

@@ -72,7 +72,11 @@ impl All {
     /// Forgets what the watermark tells of. Returns the watermark.
     fn settle(&mut self) -> u64 {
         let settled = self.under_way.first().copied().unwrap_or(u64::MAX);
-        self.given_up = self.given_up.split_off(&settled);
+        while let Some(first) = self.given_up.first_entry()
+            && *first.key() < settled
+        {
+            first.remove();
+        }
         settled
     }
 }

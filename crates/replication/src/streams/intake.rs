@@ -1,6 +1,6 @@
 //! The receiving end of log streams: a task for each sender, which applies its batches and acknowledges them.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +80,7 @@ type Current = Arc<ArcSwapOption<Inbound>>;
 /// The tasks of one kind of records, by sender.
 #[derive(Default)]
 pub(crate) struct Intakes(
-    Mutex<HashMap<NodeId, (mpsc::Sender<Message>, Current)>, { place::TABLE }>,
+    Mutex<BTreeMap<NodeId, (mpsc::Sender<Message>, Current)>, { place::TABLE }>,
 );
 
 impl Intakes {
@@ -139,12 +139,11 @@ async fn run<I: Intake>(mut intake: I, mut messages: mpsc::Receiver<Message>) {
         };
         let Some(message) = message else { return };
         queued.push(message);
-        let mut missing = Missing::default();
+        let mut _loaded = Vec::new();
         if engine.store().may_have_stubs() && !messages.is_empty() {
             messages.recv_many(&mut queued, PRELOADED_AT_ONCE).await;
-            missing = intake.missing_for(&queued);
+            _loaded = intake.missing_for(&queued).load(&engine).await;
         }
-        let _loaded = missing.load(&engine).await;
         for message in queued.drain(..) {
             if handle(&mut intake, &message).await.is_err() {
                 tracing::error!(peer = %message.from.node(), "disconnected a peer that sent malformed records");
@@ -279,7 +278,9 @@ impl Source {
     pub async fn acknowledge(&mut self) {
         let engine = &self.replication.engine;
         for batch in self.taken.drain(..) {
-            batch.local.reached(engine.log()).await;
+            if !batch.local.is_reached(engine.log()) {
+                Box::pin(batch.local.reached(engine.log())).await;
+            }
             engine.note_received(self.mode, batch.incarnation, batch.end);
             batch.from.push_or_delay(
                 batch.acknowledgement.0,

@@ -146,12 +146,15 @@ impl Item<'_> {
                 database,
                 effects,
             } => {
-                out.push(0);
-                out.extend_from_slice(&end.to_u64().to_le_bytes());
-                out.extend_from_slice(&version.0.to_le_bytes());
-                out.extend_from_slice(&partition.0.to_le_bytes());
-                out.extend_from_slice(&database.0.to_le_bytes());
-                put_bytes(out, effects);
+                // In one piece, since each append checks for room.
+                let mut head = [0; CHANGE_HEAD_BYTES];
+                head[1..9].copy_from_slice(&end.to_u64().to_le_bytes());
+                head[9..17].copy_from_slice(&version.0.to_le_bytes());
+                head[17..19].copy_from_slice(&partition.0.to_le_bytes());
+                head[19..21].copy_from_slice(&database.0.to_le_bytes());
+                set_payload_length(&mut head, effects.len());
+                out.extend_from_slice(&head);
+                out.extend_from_slice(effects);
             }
             Item::Start {
                 end,

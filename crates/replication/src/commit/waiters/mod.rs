@@ -16,7 +16,7 @@ use coterie_disk::wal::Log;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
-use crate::commit::barrier::{Barrier, Condition};
+use crate::commit::barrier::{Barrier, Condition, Conditions};
 use crate::commit::batching_delay::BatchingDelay;
 use crate::peers::{OWN, Peer, Peers};
 
@@ -54,9 +54,8 @@ struct Line {
     herald: Option<u64>,
 }
 
-#[derive(Clone)]
 enum Awaited {
-    Marks(SmallVec<Condition, 2>),
+    Marks(Conditions),
     /// The end of a request for this leader's read index.
     ReadIndex(Arc<Peer>, Ticket),
 }
@@ -81,14 +80,13 @@ impl Line {
     fn sweep(&mut self, is_reached: impl Fn(&Waiter) -> bool) -> Wakers {
         let mut reached = Wakers::new();
         self.herald = None;
-        let mut index = 0;
-        while index < self.all.len() {
-            if is_reached(&self.all[index]) {
-                reached.extend(self.all.remove(index).map(|waiter| waiter.waker));
-            } else {
-                index += 1;
+        self.all.retain_mut(|waiter| {
+            let stays = !is_reached(waiter);
+            if !stays {
+                reached.push(std::mem::replace(&mut waiter.waker, Waker::noop().clone()));
             }
-        }
+            stays
+        });
         reached
     }
 }
@@ -166,25 +164,30 @@ impl Waiters {
         if conditions.is_empty() {
             return Ok(());
         }
-        if conditions.iter().any(|it| it.quorum.terms.synced) {
+        if (conditions.iter()).any(|it| it.quorum.terms.synced && !self.is_met(it)) {
             self.log.request_shared_sync();
         }
         self.batching_delay.require(&self.peers, conditions);
-        self.wait_for(Awaited::Marks(conditions.into()), deadline)
+        self.wait_for(|| Awaited::Marks(conditions.into()), deadline)
             .await
     }
 
     /// Waits until a leader has answered a request for its read index, or that is given up.
     pub(crate) async fn wait_for_read_index(
         &self,
-        (leader, ticket): (Arc<Peer>, Ticket),
+        (leader, ticket): (&Arc<Peer>, Ticket),
         deadline: Instant,
     ) -> Result<(), TimedOut> {
-        self.wait_for(Awaited::ReadIndex(leader, ticket), deadline)
+        self.wait_for(|| Awaited::ReadIndex(leader.clone(), ticket), deadline)
             .await
     }
 
-    async fn wait_for(&self, awaited: Awaited, deadline: Instant) -> Result<(), TimedOut> {
+    /// The future only borrows what it waits for, since each of its callers copies it.
+    async fn wait_for(
+        &self,
+        awaited: impl Fn() -> Awaited,
+        deadline: Instant,
+    ) -> Result<(), TimedOut> {
         self.activity.keep_awake();
         let mut entry = Entry {
             waiters: self,
@@ -246,7 +249,7 @@ struct Entry<'a> {
 impl Entry<'_> {
     fn poll(
         &mut self,
-        awaited: &Awaited,
+        awaited: impl FnOnce() -> Awaited,
         deadline: Instant,
         context: &Context<'_>,
     ) -> Poll<Result<(), TimedOut>> {
@@ -254,7 +257,8 @@ impl Entry<'_> {
         // Looked at under the lock: who moves a mark takes it afterwards.
         let mut waiting = waiters.waiting.lock();
         let Some(number) = self.number else {
-            if waiters.is_reached(awaited) {
+            let awaited = awaited();
+            if waiters.is_reached(&awaited) {
                 return Poll::Ready(Ok(()));
             }
             waiting.next += 1;
@@ -264,7 +268,7 @@ impl Entry<'_> {
             }
             waiting.lines[self.line].all.push_back(Waiter {
                 number,
-                awaited: awaited.clone(),
+                awaited,
                 deadline,
                 waker: context.waker().clone(),
             });
@@ -276,7 +280,7 @@ impl Entry<'_> {
             self.number = None;
             return Poll::Ready(Ok(()));
         };
-        let is_met = waiters.is_reached(awaited);
+        let is_met = waiters.is_reached(&line.all[index].awaited);
         if !is_met && Instant::now() < deadline {
             line.all[index].waker.clone_from(context.waker());
             // Marks go back when the durability is raised. Those of others may be reached all the same.

@@ -265,7 +265,12 @@ impl Follower {
         statuses: &mut Vec<ReplicaStatus>,
     ) -> Result<Option<LogOffset>, Malformed> {
         let (engine, sender) = (&*replication.engine, (batch.incarnation, batch.epoch));
-        let applied = self.apply_together(body).await;
+        // A lone change has no locks, record or waits for memory to share.
+        let has_several = body.len() >= offload::BYTES_MIN || batch.clone().nth(1).is_some();
+        let applied = match has_several {
+            true => self.apply_together(body).await,
+            false => Default::default(),
+        };
         batch.skip_bytes(applied.bytes)?;
         let (mut logged, mut changes) = (applied.logged, applied.count as u64);
         let (mut ahead, mut window, mut pauses) = (batch.clone(), Window::default(), 0);
@@ -281,7 +286,7 @@ impl Follower {
                 let next = preload::next_window(&replication.engine, rest);
                 window.load(&replication.engine, next).await;
             }
-            if index % PREFETCH_KEYS == 0 {
+            if has_several && index % PREFETCH_KEYS == 0 {
                 engine.prefetch_all(ahead.by_ref().take(PREFETCH_KEYS).filter_map(effects_of));
             }
             if engine.log().is_appending_large() {
@@ -291,7 +296,7 @@ impl Follower {
                 self.source.wait_for_room(body.len()).await;
             }
             logged = logged.max(match item.partition() {
-                MANY => self.take_sections(sender, (body, item), statuses).await?,
+                MANY => Box::pin(self.take_sections(sender, (body, item), statuses)).await?,
                 _ => self.take(sender, (body, item), statuses).await?,
             });
         }
@@ -378,8 +383,8 @@ impl Follower {
             Item::Modes {
                 end, version, body, ..
             } if end > LogOffset::ZERO => {
-                self.change_over(incarnation, (end, version), partition, body, statuses)
-                    .await
+                let change = (end, version);
+                Box::pin(self.change_over(incarnation, change, partition, body, statuses)).await
             }
             Item::Modes { body, .. } => self.copy_modes(partition, body),
             Item::SnapshotBegin(_, term) => {
@@ -394,7 +399,7 @@ impl Follower {
                 ..
             } => {
                 let chunk = (database, range, batch.slice_ref(block));
-                self.take_chunk(partition, term, chunk).await
+                Box::pin(self.take_chunk(partition, term, chunk)).await
             }
             Item::SnapshotEnd(_, position) => Ok(Some(
                 self.end_snapshot_transfer(partition, position, statuses),

@@ -6,12 +6,29 @@ use std::sync::atomic::Ordering;
 use coterie_base::clock::now_ns;
 use coterie_consensus::{Committed, NodeSet, Permit, Term, commit_offset};
 use coterie_disk::wal::LogOffset;
-use coterie_protocol::PartitionId;
+use coterie_protocol::{Epoch, PartitionId};
 
-use super::ReadIndex;
+use super::{ReadIndex, Runs};
 use crate::peers::{OWN, Peer};
 use crate::wire::Reader;
 use crate::{Replication, Route};
+
+/// The permits for one follower. Where the two nodes are a majority, they hardly ever change, and most answers reuse them.
+#[derive(Default)]
+pub(crate) struct Permits {
+    runs: Runs,
+    /// They hold as long as this stays the same; `None` if they are only for one answer.
+    basis: Option<Basis>,
+}
+
+/// The counts of the changes that can give or take a lasting permit. Each grows before its change is told to another node.
+#[derive(PartialEq)]
+struct Basis {
+    epoch: Epoch,
+    leaderships: u64,
+    terms_begun: u64,
+    transitions: u64,
+}
 
 impl Replication {
     /// Passes a request to the stream that answers it. `body` follows the first byte.
@@ -22,49 +39,62 @@ impl Replication {
         }
     }
 
-    /// Appends the answer for a follower that was sent the log up to `sent`. It permits no reads of `locked` partitions (F6).
-    pub(crate) fn put_read_index(
+    /// Brings the permits for a follower up to date, which was sent the log up to `sent`. It permits no reads of `locked`
+    /// partitions (F6).
+    pub(crate) fn update_permits(
         &self,
-        (follower, number): (&Peer, u64),
-        sent: LogOffset,
+        permits: &mut Permits,
+        (follower, sent): (&Peer, LogOffset),
         locked: &[PartitionId],
-        out: &mut Vec<u8>,
     ) {
+        let (routes, leaders) = (self.routes(), &self.linearizable.leaders);
+        // Read first, so that a change during the visit has the next request visit the partitions again.
+        let mut basis = Some(Basis {
+            epoch: routes.epoch,
+            leaderships: leaders.changes(),
+            terms_begun: leaders.terms_begun(),
+            transitions: self.engine.store().transitions(),
+        });
+        if permits.basis == basis && locked.is_empty() && follower.lacks.is_empty() {
+            return;
+        }
         // Before the terms are checked: a replica that follows another leader acknowledges too, but ends the term first.
-        let acknowledged = self.acknowledged_in_sync();
-        let (routes, now_ns) = (self.routes(), now_ns());
-        let mut runs: Vec<(PartitionId, Option<Permit>)> = Vec::new();
-        // The last replicas of which the two nodes were a majority. Most partitions have the same.
-        let mut majority_of = None;
+        let (acknowledged, now_ns) = (self.acknowledged_in_sync(), now_ns());
+        permits.runs.clear();
         for (partition, route) in routes.partitions() {
             let term = self.followed_term((partition, route), (follower, sent));
-            let permit = match term.filter(|_| locked.binary_search(&partition).is_err()) {
-                None => None,
-                Some(term) if majority_of == Some(route.sets()) => Some(Permit {
-                    term,
-                    committed: Committed::All,
-                }),
-                Some(term) => Permit::of(term, (&route.sets(), OWN | follower.bit()), || {
+            let term = term.filter(|_| locked.binary_search(&partition).is_err());
+            let permit = term.and_then(|term| {
+                Permit::of(term, (&route.sets(), OWN | follower.bit()), || {
                     // Keeps the leases renewed.
                     self.transport.activity().note_work();
-                    (self.linearizable.leaders.has_lease(partition, term, now_ns))
+                    (leaders.has_lease(partition, term, now_ns))
                         .then(|| commit_offset(&route.sets(), OWN, &acknowledged))
                 })
-                .inspect(|it| majority_of = (it.committed == Committed::All).then(|| route.sets())),
+            });
+            // Leases, offsets and the reasons for a refusal change without a count.
+            let lasts = match permit {
+                Some(permit) => permit.committed == Committed::All,
+                None => !leaders.is_ready(partition) || route.all_holders() & follower.bit() == 0,
             };
-            match runs.last_mut() {
+            basis.take_if(|_| !lasts);
+            match permits.runs.last_mut() {
                 Some((last, same)) if *same == permit => *last = partition,
-                _ => runs.push((partition, permit)),
+                _ => permits.runs.push((partition, permit)),
             }
         }
+        permits.basis = basis;
+    }
+
+    /// Returns the answer to a request, given permits from after its arrival.
+    pub(crate) fn answer(&self, number: u64, permits: &Permits) -> ReadIndex {
         let time_ms = self.engine.held(self.clock.now_ms());
-        let index = ReadIndex {
+        ReadIndex {
             number,
             time_ms,
             expired_until_ms: time_ms.max(self.engine.latest_time()),
-            runs,
-        };
-        index.encode(out);
+            runs: permits.runs.clone(),
+        }
     }
 
     /// Returns whether this node still leads in a term, whose changes are committed once a follower has them.

@@ -12,6 +12,7 @@ use coterie_protocol::PartitionId;
 use crate::commit::waiters::Ticket;
 use crate::wire::linearizable::ANSWER;
 use crate::wire::{Malformed, Reader};
+pub(crate) use answer::Permits;
 pub use request::{Asked, ReadRequests};
 
 /// First byte of a request, before its number `u64`. No `Renewal` begins with it.
@@ -26,9 +27,11 @@ pub struct ReadIndex {
     pub time_ms: u64,
     /// The leader has shown no key as expired whose deadline is this or later (F3).
     pub expired_until_ms: u64,
-    /// Runs of partitions in ascending order: the last of each, and the permit for all of them.
-    runs: Vec<(PartitionId, Option<Permit>)>,
+    runs: Runs,
 }
+
+/// Runs of partitions in ascending order: the last of each, and the permit for all of them.
+type Runs = Vec<(PartitionId, Option<Permit>)>;
 
 impl ReadIndex {
     /// Returns whether it was requested after a ticket was drawn (F1).
@@ -45,7 +48,7 @@ impl ReadIndex {
         self.runs.get(run)?.1
     }
 
-    fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.push(ANSWER);
         for number in [self.number, self.time_ms, self.expired_until_ms] {
             out.extend(number.to_le_bytes());

@@ -2,11 +2,11 @@
 //!
 //! Only speed depends on the times here. A read that gets no read index is forwarded.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use coterie_base::lock::{Mutex, place};
 use coterie_cluster::transport::Service;
 use tokio::time::Instant;
@@ -33,7 +33,8 @@ pub enum Asked {
 #[derive(Default)]
 pub struct ReadRequests {
     state: Mutex<State, { place::TURN }>,
-    latest: ArcSwapOption<ReadIndex>,
+    /// It has a lock of its own, since reads look at it under those of their partitions.
+    latest: Mutex<Option<Arc<ReadIndex>>>,
     /// Requests up to this number are answered or given up.
     over: AtomicU64,
 }
@@ -56,7 +57,7 @@ impl ReadRequests {
 
     /// Returns the latest answer, however old it is.
     pub(crate) fn latest(&self) -> Option<Arc<ReadIndex>> {
-        self.latest.load_full()
+        self.latest.lock().clone()
     }
 
     fn give_up(&self, state: &mut State) {
@@ -89,18 +90,34 @@ impl Replication {
 
     /// Requests a read index, and waits until it is worth looking again.
     pub async fn await_read_index(&self, leader: Arc<Peer>, ticket: Ticket) {
-        {
-            let mut state = leader.read_index.state.lock();
-            state.wanted = state.wanted.max(ticket.0);
-            // Between distant nodes, waiting for the open request would cost up to another round trip.
-            if state.open_since.is_none() || self.transport.is_stretched() {
-                self.request_if_wanted(&leader, &mut state);
-            }
+        let is_first = {
+            let wanted = &mut leader.read_index.state.lock().wanted;
+            std::mem::replace(wanted, ticket.0.max(*wanted)) < ticket.0
+        };
+        if is_first {
+            // The reads of the thread's other connections share the request, so it is sent even if this one is cancelled.
+            let _request = DropGuard::new((), |()| self.request_unless_open(&leader));
+            tokio::task::yield_now().await;
         }
         let deadline = Instant::now() + self.patience();
-        let _late = (self.waiters)
-            .wait_for_read_index((leader, ticket), deadline)
-            .await;
+        let waited = (self.waiters).wait_for_read_index((&leader, ticket), deadline);
+        if waited.await.is_err() {
+            // The thread of the first one may be held up.
+            self.request_unless_open(&leader);
+        }
+    }
+
+    fn request_unless_open(&self, leader: &Peer) {
+        let mut state = leader.read_index.state.lock();
+        // Between distant nodes, waiting for the open request would cost up to another round trip.
+        if state.open_since.is_none() || self.transport.is_stretched() {
+            self.request_if_wanted(leader, &mut state);
+        }
+        let is_given_up = state.open_since.is_none();
+        drop(state);
+        if is_given_up {
+            self.waiters.marks_moved();
+        }
     }
 
     /// Returns how long a message in the log stream and its answer may take before a follower counts as lagging.
@@ -140,7 +157,7 @@ impl Replication {
             state.paused_until = Some(now + PAUSE);
         }
         state.open_since = (number < state.sent).then_some(now);
-        (leader.read_index.latest).store(Some(Arc::new(ReadIndex { number, ..index })));
+        *leader.read_index.latest.lock() = Some(Arc::new(ReadIndex { number, ..index }));
         leader.read_index.over.fetch_max(number, Ordering::AcqRel);
         self.request_if_wanted(leader, &mut state);
         drop(state);

@@ -11,6 +11,7 @@
 
 mod delayed_acknowledgements;
 mod dormancy;
+mod replica_status;
 mod snapshot_transfer;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -28,6 +29,7 @@ use tokio::time::{Instant, timeout_at};
 use super::batches::Batches;
 use super::flow_control::FlowControl;
 use super::parts::{self, PARTS_BYTES};
+use super::read_index::Permits;
 use super::resync::Resync;
 use crate::Replication;
 use crate::commit::batching_delay::PAUSE;
@@ -35,7 +37,7 @@ use crate::peers::Peer;
 use crate::streams::intake::QUEUED_BATCHES_MAX;
 use crate::streams::outflow::{self, Ended, RETRY_AFTER, grown, sendable};
 use crate::wire::compression::compress;
-use crate::wire::linearizable::{self, About, Item, ReplicaStatus};
+use crate::wire::linearizable::{self, About, Item};
 use delayed_acknowledgements::Delay;
 use dormancy::Dormancy;
 use snapshot_transfer::SnapshotTransfer;
@@ -128,6 +130,7 @@ async fn open(
         read_request: 0,
         read_index_at: None,
         read_index_locked: Vec::new(),
+        permits: Permits::default(),
         delay: Delay::default(),
         dormancy: None,
         followed: None,
@@ -173,6 +176,7 @@ struct Sending<'a> {
     read_index_at: Option<LogOffset>,
     /// The partitions that had active intents when it was taken up.
     read_index_locked: Vec<PartitionId>,
+    permits: Permits,
     delay: Delay,
     dormancy: Option<Dormancy>,
     /// A partition in which the peer followed this node at the last check, and is likely to at the next.
@@ -209,7 +213,9 @@ impl Sending<'_> {
                 continue;
             }
             self.resync.poll(self.replication, self.peer, &self.link)?;
-            self.read_chunk().await;
+            if self.snapshot_transfer.is_some() || !self.peer.lacks.is_empty() {
+                self.read_chunk().await;
+            }
             let retry_at = self.snapshot_transfer.as_ref().and_then(|it| it.retry_at);
             let limit = sendable(&log).min(self.resync.limit());
             let is_due = self
@@ -281,12 +287,13 @@ impl Sending<'_> {
     }
 
     async fn send_read_index(&mut self, sent: LogOffset) -> Result<(), Ended> {
-        let [mut index, mut body] = [(); 2].map(|()| Vec::with_capacity(128));
-        let (request, locked) = ((&**self.peer, self.read_request), &self.read_index_locked);
-        (self.replication).put_read_index(request, sent, locked, &mut index);
+        let (follower, locked) = ((&**self.peer, sent), &self.read_index_locked);
+        (self.replication).update_permits(&mut self.permits, follower, locked);
+        let index = self.replication.answer(self.read_request, &self.permits);
+        let mut body = Vec::with_capacity(128);
         // Read afterwards, so that the peer has at least the topology of the answer.
         linearizable::begin_batch(self.replication.routes().epoch, self.incarnation, &mut body);
-        body.append(&mut index);
+        index.encode(&mut body);
         self.read_index_at = None;
         outflow::send(&self.link, Service::Changes, &body).await
     }
@@ -477,123 +484,5 @@ impl Sending<'_> {
         self.link.is_up()
             && self.link.connects() == self.connection
             && self.replication.incarnation() == Some(self.incarnation)
-    }
-}
-
-impl Replication {
-    /// Handles a peer's acknowledgement: the offset that it has reached, and the statuses of replicas that have changed.
-    pub(crate) fn followed(self: &Arc<Self>, peer: &Arc<Peer>, body: &[u8]) {
-        if body.is_empty() {
-            // It has a part of a batch.
-            peer.linearizable.answered();
-            return peer.linearizable.notify();
-        }
-        match linearizable::read_acknowledgement(body) {
-            Ok((offset, statuses)) => {
-                // Statuses first: the offset must not commit a change at a replica that is out of sync (R5).
-                for status in statuses {
-                    self.handle_replica_status(peer, status);
-                }
-                let has_advanced = peer.linearizable.acknowledge(offset);
-                peer.linearizable.answered();
-                (self.waiters.batching_delay).acknowledged(&self.peers, peer, offset);
-                if has_advanced {
-                    self.waiters.marks_moved();
-                    let (routes, peers) = (self.routes(), self.peers.load());
-                    let members = peers.iter().skip(1).filter(|peer| {
-                        !peer.linearizable.is_complete()
-                            && routes.topology.members.contains_key(&peer.id)
-                    });
-                    self.engine.set_everywhere(
-                        members
-                            .map(|peer| peer.linearizable.acknowledged())
-                            .min()
-                            .unwrap_or(offset),
-                    );
-                }
-                peer.linearizable.notify();
-            }
-            Err(error) => tracing::warn!(peer = %peer.id, %error, "bad acknowledgement"),
-        }
-    }
-
-    /// Drops the partitions that this node no longer has to resynchronize for a peer. The peer confirms no resynchronization
-    /// whose term has ended, or whose partition has moved away from it.
-    pub(crate) fn review_lacking(&self) {
-        for peer in self.peers.all().iter().filter(|it| !it.lacks.is_empty()) {
-            for partition in self.engine.store().ids() {
-                if peer.lacks.has(partition) && self.forget_if_obsolete(peer, partition) {
-                    peer.linearizable.notify();
-                }
-            }
-        }
-    }
-
-    /// Forgets that a peer lacks a partition, unless its acknowledgements could then commit a change. Returns whether it did.
-    fn forget_if_obsolete(&self, peer: &Peer, partition: PartitionId) -> bool {
-        let (leaders, routes) = (&self.linearizable.leaders, self.routes());
-        let (_, leads) = self.engine.store().voted_term(partition);
-        let is_led = leads || leaders.is_releasing(partition);
-        let route = routes.route(partition);
-        // In a term that began with other replicas, a change may still wait for this one.
-        let has_left =
-            route.all_holders() & peer.bit() == 0 && leaders.began_with(partition, &route.sets());
-        if is_led && !has_left {
-            return false;
-        }
-        peer.lacks.remove(partition);
-        // `WAIT` counts no peer that lacks anything.
-        self.waiters.marks_moved();
-        true
-    }
-
-    /// Finds the partitions in which a peer is out of sync when its stream begins, from the statuses that it reports and the
-    /// offset that it has `followed` the log to. Terms that have begun since come with the log.
-    fn compare_replicas(&self, peer: &Peer, statuses: &[ReplicaStatus], followed: LogOffset) {
-        let routes = self.routes();
-        for (partition, route) in routes.partitions() {
-            let is_held = route.all_holders() & peer.bit() != 0;
-            if !is_held || self.linearizable.leaders.started_at(partition) > followed {
-                continue;
-            }
-            let replica = self.engine.replica_of(partition);
-            if !replica.leads() && !self.linearizable.leaders.is_releasing(partition) {
-                continue;
-            }
-            let reported = statuses.iter().find(|it| it.partition == partition);
-            let reported = reported.filter(|_| followed < LogOffset::MAX);
-            match reported {
-                Some(status) if status.voted_term >= replica.voted_term() => {
-                    self.handle_replica_status(peer, *status)
-                }
-                _ => peer.lacks.insert(partition),
-            }
-        }
-    }
-
-    /// Handles the status of a peer's replica. A leader steps down when it learns of a higher term (R6). Otherwise, the replica
-    /// counts for commits only while it is in sync (R5), and is resynchronized if it is not (R7).
-    pub(crate) fn handle_replica_status(&self, peer: &Peer, status: ReplicaStatus) {
-        if status.partition.index() >= self.routes().topology.placements.len() {
-            return;
-        }
-        let replica = self.engine.replica_of(status.partition);
-        let leaders = &self.linearizable.leaders;
-        if !replica.leads() && !leaders.is_releasing(status.partition)
-            || status.voted_term < replica.voted_term()
-        {
-            return;
-        }
-        if status.voted_term > replica.voted_term() {
-            coterie_base::test_hooks::inject_bug!(IgnoresHigherTerm, return);
-            leaders.refuse(status.partition);
-            (self.linearizable.elections).note_deposed(status.partition, status.voted_term);
-            self.give_up(status.partition, status.voted_term);
-        } else if status.in_sync {
-            peer.lacks.remove(status.partition);
-            self.waiters.marks_moved();
-        } else {
-            peer.lacks.insert(status.partition);
-        }
     }
 }
