@@ -95,29 +95,24 @@ impl Delay {
         match self {
             Delay::Room(bytes) => {
                 node.announce(bytes);
-                node.engine.log().wait_for_room(bytes).await;
+                Box::pin(node.engine.log().wait_for_room(bytes)).await;
                 Box::pin(node.engine.wait_for_memory()).await;
             }
-            Delay::Pause(until_ms) => node.pause.wait(until_ms, node.now_ms()).await,
+            Delay::Pause(until_ms) => Box::pin(node.pause.wait(until_ms, node.now_ms())).await,
             // The caller sees to these.
             Delay::EarlierReplies | Delay::Offload(_) => {}
             Delay::Append => tokio::time::sleep(APPEND_PAUSE).await,
-            Delay::Behind(end) => end.reached().await,
+            Delay::Behind(end) => Box::pin(end.reached()).await,
             Delay::Moving => tokio::time::sleep(MOVING_PAUSE).await,
             Delay::Election(partition) => {
                 if let Some(it) = node.replication() {
                     // All waits together must outlast a failover. Each ends as soon as this node learns of a leader.
                     let pause = LEADER_PAUSE
                         + it.transport.request_tolerance() / u32::from(LEADER_WAITS_MAX);
-                    it.linearizable
-                        .leaders
-                        .wait_for_change(partition, pause)
-                        .await;
+                    Box::pin(it.linearizable.leaders.wait_for_change(partition, pause)).await;
                 }
             }
             Delay::ReadIndex(leader, ticket) => {
-                // The reads of the thread's other connections share the request.
-                tokio::task::yield_now().await;
                 if let Some(it) = node.replication() {
                     it.await_read_index(leader, ticket).await;
                 }

@@ -20,6 +20,7 @@ use coterie_base::lock::Mutex;
 use coterie_base::system::transfer::{Each, TRANSFERS_MAX, Transfer, transfer};
 use coterie_executor::clients::Client;
 use coterie_executor::node::Node;
+use coterie_executor::pipeline::prefetch::Prepared;
 use coterie_protocol::DatabaseId;
 use coterie_store::Prefetch;
 
@@ -67,8 +68,8 @@ enum Input {
     /// Without a source, the connection reads by itself.
     Awaited(Option<Source>),
     Queued,
-    /// Empty if the connection has to read.
-    Ready(BytesMut),
+    /// Empty if the connection has to read. With the result of [`Window::announce`].
+    Ready(BytesMut, Option<Prepared>),
     Taken,
 }
 
@@ -88,7 +89,7 @@ impl Wake for Waiter {
         let source = source.take();
         state.input = match source {
             Some(_) => Input::Queued,
-            None => Input::Ready(BytesMut::new()),
+            None => Input::Ready(BytesMut::new(), None),
         };
         drop(state);
         self.task.wake_by_ref();
@@ -102,6 +103,7 @@ impl Wake for Waiter {
 pub struct Wait<'a> {
     node: &'a Node,
     input: &'a mut BytesMut,
+    announced: &'a mut Option<Prepared>,
     output: &'a mut Output,
     waiter: Arc<Waiter>,
     /// The number of the batch that sends its replies.
@@ -112,7 +114,7 @@ impl<'a> Wait<'a> {
     /// Has the output sent, and the task woken when the wait may be over.
     pub fn begin(
         (node, client, socket): (&'a Node, &Arc<Client>, &Socket),
-        (input, output): (&'a mut BytesMut, &'a mut Output),
+        (input, announced, output): (&'a mut BytesMut, &'a mut Option<Prepared>, &'a mut Output),
         reader: Reader,
         task: Waker,
     ) -> Self {
@@ -138,6 +140,7 @@ impl<'a> Wait<'a> {
         Wait {
             node,
             input,
+            announced,
             output,
             waiter,
             batch,
@@ -173,8 +176,8 @@ impl Drop for Wait<'_> {
             has_more = receive(self.node);
             state = self.waiter.state.lock();
         }
-        if let Input::Ready(input) = replace(&mut state.input, Input::Taken) {
-            *self.input = input;
+        if let Input::Ready(input, announced) = replace(&mut state.input, Input::Taken) {
+            (*self.input, *self.announced) = (input, announced);
         }
         if let Some(output) = state.unsent.take() {
             *self.output = *output;
@@ -230,15 +233,15 @@ fn receive(node: &Node) -> bool {
             if (1..input.capacity()).contains(&input.len()) {
                 socket.note_drained();
             }
-            waiter.state.lock().input = Input::Ready(input);
+            waiter.state.lock().input = Input::Ready(input, None);
         }
         // Requests are looked at only now, so that a panic over one loses no bytes of the others.
         let store = node.engine.store();
         for ((_, database), waiter) in queue.drain(..count) {
             if count > 1
-                && let Input::Ready(input) = &waiter.state.lock().input
+                && let Input::Ready(input, announced) = &mut waiter.state.lock().input
             {
-                Window::announce(input, (store, database));
+                *announced = Window::announce(input, (store, database));
             }
         }
         Prefetch::catch_up(store);

@@ -14,7 +14,7 @@ pub(crate) const AHEAD_BYTES: usize = 64 * 1024;
 /// Longer requests are not scanned twice for a prefetch.
 const SINGLE_BYTES: usize = 512;
 
-thread_local!(static SPARE: Cell<Vec<Scanned>> = const { Cell::new(Vec::new()) });
+thread_local!(static SPARE: Cell<Option<Box<[Scanned]>>> = const { Cell::new(None) });
 
 #[derive(Default)]
 struct Scanned {
@@ -24,23 +24,22 @@ struct Scanned {
 }
 
 /// Whole requests at the start of a connection's input. Its memory belongs to the thread, so idle connections have none.
-pub struct Window(Vec<Scanned>);
+pub struct Window(Box<[Scanned]>);
 
 impl Window {
     pub fn new() -> Self {
-        let mut requests = SPARE.take();
-        requests.resize_with(PREFETCH_KEYS, Scanned::default);
-        Window(requests)
+        let fresh = || (0..PREFETCH_KEYS).map(|_| Scanned::default()).collect();
+        Window(SPARE.take().unwrap_or_else(fresh))
     }
 
     /// Scans requests, prefetches their data, and returns their number. `first` remembers how far an incomplete request
-    /// at the start was scanned.
+    /// at the start was scanned, and `announced` is what [`Window::announce`] has returned for that.
     ///
     /// # Errors
     /// The first request is malformed. Later ones end the window.
     pub fn fill(
         &mut self,
-        first: &mut Scanner,
+        (first, announced): (&mut Scanner, Option<Prepared>),
         input: &[u8],
         limits: &Limits,
         (store, database): (&Store, DatabaseId),
@@ -51,9 +50,9 @@ impl Window {
         };
         let request = first.request(input);
         self.0[0].bytes = end;
-        if end == input.len() && request.len() <= 3 {
-            // There is nothing for a wait to overlap with.
-            self.0[0].prepared = locate(store, request);
+        if end == input.len() && (announced.is_some() || request.len() <= 3) {
+            // Its data is prefetched, or there is nothing for a wait to overlap with.
+            self.0[0].prepared = announced.unwrap_or_else(|| locate(store, request));
             return Ok(1);
         }
         let (mut keys, mut count) = (Prefetch::new(store), 1);
@@ -94,25 +93,25 @@ impl Window {
         Ok(count)
     }
 
-    /// If the input is one short request, leaves its keys to be prefetched with those of other connections. Returns
-    /// whether it is.
-    pub fn announce(input: &[u8], (store, database): (&Store, DatabaseId)) -> bool {
+    /// If the input is one short request, leaves its keys to be prefetched with those of other connections, and returns what is
+    /// known of it.
+    pub fn announce(input: &[u8], (store, database): (&Store, DatabaseId)) -> Option<Prepared> {
         if input.len() > SINGLE_BYTES {
-            return false;
+            return None;
         }
         let mut window = Window::new();
         let scanner = &mut window.0[0].scanner;
         let Ok(Some(length)) = scanner.scan(input, &Limits::default()) else {
             *scanner = Scanner::new();
-            return false;
+            return None;
         };
         if length < input.len() {
-            return false;
+            return None;
         }
         let mut keys = Prefetch::new(store);
-        prepare(&mut keys, database, scanner.request(input));
+        let prepared = prepare(&mut keys, database, scanner.request(input));
         keys.postpone();
-        true
+        Some(prepared)
     }
 
     /// Returns the size of some requests in bytes.
@@ -158,6 +157,6 @@ impl Window {
 
 impl Drop for Window {
     fn drop(&mut self) {
-        SPARE.set(std::mem::take(&mut self.0));
+        SPARE.set(Some(std::mem::take(&mut self.0)));
     }
 }

@@ -60,7 +60,7 @@ impl Batch {
         let replication = node.replication().filter(|it| it.is_clustered());
         let began_ns = replication.map(|_| coterie_base::clock::now_ns());
         Batch {
-            moment: node.moment(&config),
+            moment: node.moment_with(&config, began_ns),
             reply_limit: limit::of_clients(&config),
             config,
             ticks: node.ticks.raw(),

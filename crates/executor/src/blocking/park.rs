@@ -241,7 +241,7 @@ impl Parked {
     pub async fn reply_for(&self, end: End) -> Vec<u8> {
         match end {
             End::Served(mut out, mut outstanding) => {
-                if !outstanding.is_empty() {
+                if !commit::try_settle(&self.node, &mut outstanding) {
                     // It outlasts that refusal, and waits anew.
                     for held in &mut outstanding.held {
                         if let IfDiscarded::Repeat(_) = held.if_discarded {

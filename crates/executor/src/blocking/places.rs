@@ -8,7 +8,6 @@
 //!
 //! A node that can't reach the leader sends these through another one (R15), behind `PASS` and the leader's incarnation.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use coterie_base::{clock, strand};
 use coterie_engine::PlaceId;
 use coterie_protocol::text::parse_u64;
 use coterie_protocol::{OwnedRequest, Request};
+use hashbrown::HashMap;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 

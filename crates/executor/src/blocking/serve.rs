@@ -63,12 +63,11 @@ fn serve_key(node: &Arc<Node>, database: DatabaseId, key: &[u8], left: &mut usiz
     let mut after = PlaceId::default();
     let mut is_for_streams = false;
     while *left > 0 {
-        let (kind, next) = look_at(node, database, key, |entry| {
+        let (kind, next) = look_at(node, database, key, |entry, now_ms| {
             let kind = entry
                 .filter(|_| !is_for_streams)
                 .map_or(Kind::Stream, Entry::kind);
             expect_expiry(node, database, key, entry);
-            let now_ms = node.now_ms();
             let is_due = |it: &Waiter| match kind {
                 Kind::Stream => has_reply(it, key, entry, now_ms),
                 _ => entry.is_some_and(|entry| has_enough(it.interest.request.request(), entry)),
@@ -97,12 +96,13 @@ fn look_at<R>(
     node: &Node,
     database: DatabaseId,
     key: &[u8],
-    look: impl FnOnce(Option<&Entry>) -> R,
+    look: impl FnOnce(Option<&Entry>, u64) -> R,
 ) -> R {
     let store = node.engine.store();
     let whole = || store.lock_for(store.partition_of(key), database);
     let partition = store.lock_rest_with(key).unwrap_or_else(whole);
-    look(partition.find(database, key, node.now_ms()))
+    let now_ms = node.now_ms();
+    look(partition.find(database, key, now_ms), now_ms)
 }
 
 /// Returns whether a reader of a stream may get a reply. A stream stays when it is read, so most consumers of a group would be

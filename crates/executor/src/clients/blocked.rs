@@ -3,13 +3,13 @@
 //! The engine keeps their places in the queues of keys ([`WaitedKeys`]). This module keeps their requests and wakes
 //! them.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use coterie_base::lock::{Mutex, place};
 use coterie_engine::{PlaceId, WaitedKeys};
 use coterie_protocol::{DatabaseId, OwnedRequest};
 use coterie_store::Kind;
+use hashbrown::HashMap;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -86,6 +86,14 @@ impl Waiter {
         matches!(
             *self.state.lock(),
             State::Woken(Wake::Turn(_)) | State::Tries
+        )
+    }
+
+    /// Returns whether its wait is over, although its task has yet to leave the queues.
+    fn is_done(&self) -> bool {
+        matches!(
+            *self.state.lock(),
+            State::Woken(Wake::Ended(_)) | State::Left
         )
     }
 
@@ -225,14 +233,14 @@ impl BlockedClients {
         mut after: PlaceId,
         is_wanted: impl Fn(&Waiter) -> bool,
     ) -> Option<Arc<Waiter>> {
-        let mut count = 1;
+        let mut count = 4;
         loop {
             let places = self.keys.next_places(key, kind, after, count);
             (after, count) = (*places.last()?, 2 * count);
             let tables = self.tables.lock();
             // A client that is missing here is about to leave its queues.
             let mut waiters = places.iter().filter_map(|id| tables.waiters.get(id));
-            if let Some(waiter) = waiters.find(|it| is_wanted(it)) {
+            if let Some(waiter) = waiters.find(|it| !it.is_done() && is_wanted(it)) {
                 return Some(waiter.clone());
             }
         }

@@ -1,5 +1,7 @@
 //! The requests of a connection that go to one leader in one message. `forward/batching.rs` fills and sends it.
 
+use std::cell::RefCell;
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +14,14 @@ use coterie_replication::{Operation, Peer};
 use tokio::time::Instant;
 
 use super::outstanding::Subject;
+
+/// Limits of the buffers that a thread keeps for later batches. The allocator keeps too few of their size.
+const SPARE_BYTES_MAX: usize = 8 * 1024;
+const SPARES_MAX: usize = 64;
+
+thread_local! {
+    static SPARES: RefCell<Vec<(Vec<Batched>, Vec<u8>)>> = const { RefCell::new(Vec::new()) };
+}
 
 pub(crate) struct ForwardBatch {
     pub peer: Arc<Peer>,
@@ -47,6 +57,22 @@ pub(crate) struct Batched {
 }
 
 impl ForwardBatch {
+    /// Boxed, since it moves from the session to whatever collects its replies.
+    pub fn new(peer: Arc<Peer>, head: Head) -> Box<Self> {
+        let spare = SPARES.with_borrow_mut(Vec::pop);
+        let (requests, items) = spare.unwrap_or_else(|| (Vec::new(), Vec::with_capacity(256)));
+        Box::new(ForwardBatch {
+            peer,
+            head,
+            requests,
+            items,
+            read: Partitions::default(),
+            written: Partitions::default(),
+            ids: None,
+            call: None,
+        })
+    }
+
     /// Returns whether it takes further requests for the node with this index.
     pub(crate) fn is_open_for(&self, node: usize) -> bool {
         self.call.is_none() && self.peer.index == node
@@ -63,5 +89,22 @@ impl ForwardBatch {
         let matters = |it: &&Batched| if it.writes { after_write } else { after_read };
         (after_read || after_write)
             && (self.requests.iter().filter(matters)).any(|it| it.subject.overlaps(subject))
+    }
+}
+
+impl Drop for ForwardBatch {
+    fn drop(&mut self) {
+        if self.requests.capacity() * size_of::<Batched>() + self.items.capacity() > SPARE_BYTES_MAX
+        {
+            return;
+        }
+        self.requests.clear();
+        self.items.clear();
+        let _thread_has_ended = SPARES.try_with(|spares| {
+            let mut spares = spares.borrow_mut();
+            if spares.len() < SPARES_MAX {
+                spares.push((take(&mut self.requests), take(&mut self.items)));
+            }
+        });
     }
 }

@@ -13,8 +13,11 @@ pub mod slow_clients;
 pub(crate) mod totals;
 pub(crate) mod turns;
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use coterie_base::clock::now_ns;
@@ -401,9 +404,19 @@ impl Client {
 
     /// Waits until the connection is to be closed.
     pub async fn killed(&self) {
-        while !self.is_killed() {
-            self.wake.notified().await;
-        }
+        let (mut notified, mut registered) = (pin!(self.wake.notified()), Waker::noop().clone());
+        poll_fn(|context| {
+            // The task is polled for each request, and registering takes a lock.
+            if !registered.will_wake(context.waker()) {
+                registered.clone_from(context.waker());
+                let _ready_only_if_killed = notified.as_mut().poll(context);
+            }
+            match self.is_killed() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        })
+        .await;
         // Wakes the next of the tasks that a connection to the API port may have.
         self.wake.notify_one();
     }

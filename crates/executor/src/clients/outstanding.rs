@@ -58,7 +58,8 @@ pub struct Outstanding {
     /// Requests that other nodes execute, and that were sent by themselves.
     pub forwards: Vec<Forward>,
     /// Those that are sent together.
-    pub(crate) batches: Vec<ForwardBatch>,
+    #[expect(clippy::vec_box, reason = "each moves on by itself")]
+    pub(crate) batches: Vec<Box<ForwardBatch>>,
     /// Changes of partitions that this node leads.
     pub led: Vec<Led>,
     /// Messages that wait for these requests, or that their replies wait for.

@@ -13,28 +13,22 @@ use crate::session::Origin;
 
 /// Returns whether nothing stands against sending replies that wait only for commits.
 pub fn is_committed(replication: &Replication, outstanding: &Outstanding) -> bool {
-    let is_settled = |led: &Led| {
-        replication
-            .linearizable
-            .leaders
-            .is_settled(led.partition, led.term, led.end)
-    };
     let mut conditions = outstanding.barrier.conditions().iter();
     conditions.all(|condition| replication.waiters.is_met(condition))
-        && outstanding.led.iter().all(is_settled)
+        && (outstanding.led.iter()).all(|led| is_settled(replication, led))
         && !outstanding.messages.are_awaited
+}
+
+/// Returns whether acknowledgements of a change are known to count.
+pub(crate) fn is_settled(replication: &Replication, led: &Led) -> bool {
+    (replication.linearizable.leaders).is_settled(led.partition, led.term, led.end)
 }
 
 /// Returns whether this node led long enough that acknowledgements of its changes count.
 pub(crate) async fn are_settled(replication: &Replication, all: &[Led], deadline: Instant) -> bool {
     for led in all {
         let change = (led.partition, led.term, led.end);
-        let is_known =
-            replication
-                .linearizable
-                .leaders
-                .is_settled(led.partition, led.term, led.end);
-        if !is_known && !replication.is_settled(change, deadline).await {
+        if !is_settled(replication, led) && !replication.is_settled(change, deadline).await {
             return false;
         }
     }

@@ -14,12 +14,13 @@ mod remainder;
 pub(crate) mod walked;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coterie_disk::wal::Durability;
 use coterie_replication::Replication;
 use tokio::time::{Instant, timeout};
 
-use crate::clients::outstanding::Outstanding;
+use crate::clients::outstanding::{Outstanding, Read};
 use crate::cluster::time_limit::time_limit;
 use crate::forward::batching;
 use crate::node::Node;
@@ -30,6 +31,9 @@ use forwarded::{Collected, Collector, Delivery};
 use read_repair::verify;
 
 pub use remainder::Remainder;
+
+/// A quorum usually answers within this time. Only a longer wait works out its time limit.
+const USUAL_WAIT: Duration = Duration::from_millis(10);
 
 /// Waits until a connection's replies in `out` may be sent, and corrects them. The usual cases reuse its memory.
 /// If other nodes have large replies, `out` gets only the first part, which is to be sent before the remainder is resumed.
@@ -55,7 +59,7 @@ pub async fn settle(
     } else if outstanding.orders_commands() || !outstanding.barrier.local().is_empty() {
         return Box::pin(wait_for_part(outstanding, node, origin, out)).await;
     } else {
-        Box::pin(wait_for_quorum(outstanding, node, origin, out)).await;
+        wait_for_quorum(outstanding, node, origin, out).await;
     }
     None
 }
@@ -66,10 +70,9 @@ async fn wait_for_part(
     origin: &Origin,
     out: &mut Vec<u8>,
 ) -> Option<Box<Remainder>> {
-    let mut taken = outstanding.take();
     let (mut edits, mut remainder) =
-        complete(&mut taken, node, origin, out.len(), Delivery::InParts).await;
-    outstanding.timer = taken.timer;
+        complete(outstanding, node, origin, out.len(), Delivery::InParts).await;
+    outstanding.clear();
     if let Some(remainder) = &mut remainder {
         remainder.split_off(origin, out, &mut edits);
     }
@@ -140,14 +143,15 @@ async fn complete(
     delivery: Delivery,
 ) -> (Vec<Edit>, Option<Box<Remainder>>) {
     batching::send_all(node, outstanding);
+    // The futures of all waits but that for forwarded replies are boxed, since most pipelines need none of them.
     let local = outstanding.barrier.local();
     if !local.is_reached(node.engine.log()) {
-        local.reached(node.engine.log()).await;
+        Box::pin(local.reached(node.engine.log())).await;
         outstanding.timer.lap(node, Phase::Disk);
     }
     let Some(replication) = node.replication() else {
         if let Some(mut served) = outstanding.woken.take() {
-            let _ = timeout(time_limit(node, 0), served.changed()).await;
+            let _ = Box::pin(timeout(time_limit(node, 0), served.changed())).await;
             outstanding.timer.lap(node, Phase::Disk);
         }
         return (Vec::new(), None);
@@ -157,25 +161,12 @@ async fn complete(
     let bytes = outstanding.record_bytes + collector.request_bytes;
     let deadline = origin.deadline;
     let mut deadline = deadline.unwrap_or_else(|| Instant::now() + time_limit(node, bytes));
-    let (mut edits, mut unconfirmed) = (Vec::new(), Vec::new());
+    let (mut edits, mut unconfirmed) = (Vec::with_capacity(forwarded), Vec::new());
     if !outstanding.reads.is_empty() {
-        let reads = std::mem::take(&mut outstanding.reads).into_iter();
-        let (led, eventual): (Vec<_>, Vec<_>) = reads.partition(|read| read.term.is_some());
-        unconfirmed = leader::unconfirmed(replication, led, deadline).await;
-        if !eventual.is_empty() {
-            Box::pin(verify(
-                node,
-                replication,
-                origin,
-                eventual,
-                deadline,
-                &mut edits,
-            ))
-            .await;
-        }
+        let (reads, cluster) = (std::mem::take(&mut outstanding.reads), (node, replication));
+        unconfirmed = Box::pin(confirm(reads, cluster, origin, deadline, &mut edits)).await;
         outstanding.timer.lap(node, Phase::Quorum);
     }
-    edits.reserve(forwarded);
     let mut collected = Collected::new(node, origin, written_bytes, delivery);
     let next = collector
         .collect((node, origin), &mut deadline, &mut collected, &mut edits)
@@ -185,7 +176,11 @@ async fn complete(
     }
     // A finished collector frees its ids before the other waits.
     let (answered, paused) = (collector.answered, next.map(|at| (collector, at)));
-    let mut corrected = await_replicas(outstanding, (node, replication), origin, deadline).await;
+    let mut corrected = Vec::new();
+    if !(outstanding.barrier.conditions().is_empty() && outstanding.led.is_empty()) {
+        let awaited = await_replicas(outstanding, (node, replication), origin, deadline);
+        corrected = Box::pin(awaited).await;
+    }
     if !unconfirmed.is_empty() {
         // Only now, since they must see the earlier writes, which may just have been repeated.
         let repeated = leader::repeat_reads(node, origin, unconfirmed, deadline, &mut corrected);
@@ -197,7 +192,7 @@ async fn complete(
     outstanding.messages.complete(node, answered).await;
     if let Some(mut served) = outstanding.woken.take() {
         // Their node may be frozen, and this reply must still be in time.
-        let _ = timeout(time_limit(node, 0) / 10, served.changed()).await;
+        let _ = Box::pin(timeout(time_limit(node, 0) / 10, served.changed())).await;
     }
     if awaits_others {
         outstanding.timer.lap(node, Phase::Forwarding);
@@ -208,6 +203,22 @@ async fn complete(
     (edits, remainder)
 }
 
+/// Checks reads against the lease or against other replicas. Returns those that have to be executed again.
+async fn confirm(
+    reads: Vec<Read>,
+    (node, replication): (&Arc<Node>, &Arc<Replication>),
+    origin: &Origin,
+    deadline: Instant,
+    edits: &mut Vec<Edit>,
+) -> Vec<Read> {
+    let (led, eventual): (Vec<_>, Vec<_>) = reads.into_iter().partition(|it| it.term.is_some());
+    let unconfirmed = leader::unconfirmed(replication, led, deadline).await;
+    if !eventual.is_empty() {
+        Box::pin(verify(node, replication, origin, eventual, deadline, edits)).await;
+    }
+    unconfirmed
+}
+
 /// Like [`wait`], for the usual replies of a leader, which wait for nothing but replicas.
 pub(crate) async fn wait_for_quorum(
     outstanding: &mut Outstanding,
@@ -215,12 +226,15 @@ pub(crate) async fn wait_for_quorum(
     origin: &Origin,
     out: &mut Vec<u8>,
 ) {
-    if let Some(replication) = node.replication()
-        && !leader::is_committed(replication, outstanding)
-    {
-        let deadline = Instant::now() + time_limit(node, outstanding.record_bytes);
-        let edits = await_replicas(outstanding, (node, replication), origin, deadline).await;
-        apply(edits, out);
+    if let Some(replication) = node.replication() {
+        let (began, barrier) = (Instant::now(), &outstanding.barrier);
+        let acknowledged = replication.waiters.wait(barrier, began + USUAL_WAIT).await;
+        let is_settled = |led| leader::is_settled(replication, led);
+        if acknowledged.is_err() || !outstanding.led.iter().all(is_settled) {
+            let deadline = began + time_limit(node, outstanding.record_bytes);
+            let awaited = await_replicas(outstanding, (node, replication), origin, deadline);
+            apply(Box::pin(awaited).await, out);
+        }
         outstanding.messages.complete(node, 0).await;
     }
     match outstanding.barrier.conditions().is_empty() {

@@ -1,7 +1,5 @@
 //! What a partition's leader does with the messages of distributed transactions, as long as they log nothing.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use coterie_base::events::EventClasses;
 use coterie_cluster::transport::endpoint::encode;
 use coterie_protocol::OwnedRequest;
@@ -167,7 +165,10 @@ fn step(call: &mut Call<'_, '_>, step: Step) -> Result<Stepped, CommandError> {
     };
     let (database, anchor) = (call.database, call.request.arg(2));
     let partition = call.node.engine.store().partition_of(anchor);
-    call.node.distributed.has_intents[partition.index()].store(true, Relaxed);
+    call.node
+        .distributed
+        .has_intents
+        .set(partition.index(), true);
     call.node.engine.note_active_intent(partition);
     let is_held = holds_locks_until_prepared(call);
     let intent = intents(call)?.all.entry(id).or_insert_with(|| Intent {

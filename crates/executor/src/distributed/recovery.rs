@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 
 use coterie_cluster::transport::endpoint::encode;
@@ -75,7 +75,7 @@ pub async fn resolve_abandoned(node: Arc<Node>, replication: Arc<Replication>) {
 pub(super) fn may_have_intents(node: &Node, partition: PartitionId) -> bool {
     let ((term, leads), index) = (node.engine.store().voted_term(partition), partition.index());
     leads && term.to_bits() != node.distributed.searched_terms[index].load(Acquire)
-        || node.distributed.has_intents[index].load(Relaxed)
+        || node.distributed.has_intents.contains(index)
 }
 
 /// Returns the intents of this leader.
@@ -87,7 +87,7 @@ fn search(node: &Node) -> Vec<Suspect> {
             continue;
         };
         let is_any = guard.is_led() && guard.has_intents();
-        shared.has_intents[partition.index()].store(is_any, Relaxed);
+        shared.has_intents.set(partition.index(), is_any);
         let searched = if leads { term } else { Term::ZERO };
         shared.searched_terms[partition.index()].store(searched.to_bits(), Release);
         if let Some(table) = guard.intents_mut().filter(|_| is_any) {

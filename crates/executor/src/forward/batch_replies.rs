@@ -26,7 +26,7 @@ const NO_SCRIPT: &[u8] = b"-NOSCRIPT";
 
 /// The replies to a batch that was sent.
 pub(crate) struct BatchReplies {
-    batch: ForwardBatch,
+    batch: Box<ForwardBatch>,
     /// Index of the next request.
     next: usize,
     /// The leader's answer, where the next reply begins in it, and where the remaining ones end.
@@ -43,7 +43,7 @@ pub(crate) struct BatchReplies {
 }
 
 impl BatchReplies {
-    pub fn new(batch: ForwardBatch) -> Self {
+    pub fn new(batch: Box<ForwardBatch>) -> Self {
         BatchReplies {
             batch,
             next: 0,

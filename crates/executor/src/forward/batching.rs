@@ -102,10 +102,10 @@ pub fn forwards_all(node: &Node, session: &Session, batch: &Batch) -> bool {
         && !accepts_stale(routes, session)
 }
 
-/// Fast path for a read of one key behind another read in an open sequential batch: it takes the same way, without routing.
-/// Returns whether it was [added](add).
+/// Fast path for a read of one key behind another read in an open sequential batch, or a write behind a write: it takes the same
+/// way, without routing. Returns whether it was [added](add).
 #[inline(never)]
-pub(crate) fn add_next_read(
+pub(crate) fn add_next(
     node: &Node,
     session: &mut Session,
     (spec, request): (&CommandSpec, Request<'_>),
@@ -120,12 +120,15 @@ pub(crate) fn add_next_read(
         return false;
     };
     let term = replication.linearizable.leaders.term(partition);
-    let follows = spec.flags.contains(Flags::READONLY)
+    let writes = spec.flags.is_write();
+    // A write that publishes events may have to wait for the client's earlier messages.
+    let is_quiet_write = || writes && node.engine.watch().wanted().is_nothing();
+    let follows = (spec.flags.contains(Flags::READONLY) || is_quiet_write())
         && !spec.flags.intersects(Flags::BLOCKING | Flags::TWO_PHASE)
         && matches!((spec.handler, spec.locks), (Handler::Data(_), Locks::Keys))
         && batch.head.is_sequential
         && batch.call.is_none()
-        && (batch.requests.last()).is_some_and(|it| !it.writes && it.term == term)
+        && (batch.requests.last()).is_some_and(|it| it.writes == writes && it.term == term)
         && batch.items.len() + request_bytes(request) < BYTES_MAX
         && session.request.operation.is_none()
         && session.tracking.is_none()
@@ -162,16 +165,7 @@ fn open(session: &mut Session, routes: &Routes, peer: Arc<Peer>) -> Result<usize
         queue: origin.client.id as u8,
     };
     let batches = &mut session.outstanding.batches;
-    batches.push(ForwardBatch {
-        peer,
-        head,
-        requests: Vec::with_capacity(16),
-        items: Vec::with_capacity(1024),
-        read: Default::default(),
-        written: Default::default(),
-        ids: None,
-        call: None,
-    });
+    batches.push(ForwardBatch::new(peer, head));
     Ok(batches.len() - 1)
 }
 

@@ -76,12 +76,21 @@ pub(crate) async fn await_answer(
     deadline: &mut Instant,
 ) -> Option<Bytes> {
     // Requests of one pipeline that were sent together are all late at the same time.
-    let mut next_look = sent_at + LOOK_EVERY;
+    let next_look = sent_at + LOOK_EVERY;
     if Instant::now() < next_look
         && let Some(answer) = peer.before_next_look(&mut answer).await
     {
         return answer.ok();
     }
+    Box::pin(await_late(answer, (peer, next_look), is_replaced, deadline)).await
+}
+
+async fn await_late(
+    mut answer: impl Future<Output = Result<Bytes, CallError>> + Unpin,
+    (peer, mut next_look): (&Peer, Instant),
+    is_replaced: impl Fn() -> bool,
+    deadline: &mut Instant,
+) -> Option<Bytes> {
     loop {
         tokio::select! {
             biased;

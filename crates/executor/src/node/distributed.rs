@@ -1,10 +1,11 @@
 //! What the distributed transactions of a node share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use coterie_base::atomic_bits::AtomicBits;
 use coterie_base::lock::Mutex;
 use coterie_protocol::{DatabaseId, PartitionId};
 use tokio::sync::Semaphore;
@@ -33,8 +34,8 @@ pub struct Distributed {
     /// The attempts that this node coordinates.
     pub running: Arc<Mutex<BTreeSet<u64>>>,
     pub scripts: Semaphore,
-    /// For each partition, whether this node may have intents there as its leader.
-    pub has_intents: Box<[AtomicBool]>,
+    /// The partitions in which this node may have intents as their leader.
+    pub has_intents: AtomicBits,
     /// For each partition, how far it had come at the last snapshot read.
     pub progress: Mutex<Vec<Progress>>,
     /// For each partition, the term in which this node has last searched it for intents as its leader.
@@ -77,7 +78,7 @@ impl Distributed {
         Distributed {
             running: Arc::default(),
             scripts: Semaphore::new(SCRIPTS_MAX),
-            has_intents: (0..partitions).map(|_| AtomicBool::new(false)).collect(),
+            has_intents: AtomicBits::new(partitions.into()),
             progress: Mutex::new(vec![(0, 0); partitions.into()]),
             searched_terms: (0..partitions).map(|_| AtomicU64::new(0)).collect(),
             conflicts: Mutex::new(vec![None; partitions.into()]),
@@ -102,7 +103,7 @@ impl Distributed {
     /// Returns whether requests may have to wait for key locks on this node. It is only a hint: a new leader does not know of the
     /// locks that it has inherited until it has searched for them.
     pub fn may_hold_locks(&self) -> bool {
-        self.has_intents.iter().any(|it| it.load(Ordering::Relaxed))
+        !self.has_intents.is_empty()
     }
 
     /// Returns whether a step has lately met a lock in one of these partitions.

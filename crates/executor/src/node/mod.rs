@@ -329,7 +329,12 @@ impl Node {
 
     /// Returns the current moment, with the access clock that these settings ask for.
     pub fn moment(&self, config: &Config) -> Moment {
-        let now_ms = self.now_ms();
+        self.moment_with(config, None)
+    }
+
+    /// The same for a caller that may have just read the clock of leases.
+    pub(crate) fn moment_with(&self, config: &Config, uptime_ns: Option<u64>) -> Moment {
+        let now_ms = self.clock.now_ms_with(uptime_ns);
         Moment {
             now_ms,
             access: AccessClock::new(now_ms, uses_counted(config)),

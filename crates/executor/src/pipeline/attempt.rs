@@ -120,7 +120,7 @@ impl Context<'_> {
             return Break(self.execute_as_one_request(call, transaction.request()));
         }
         if !session.outstanding.batches.is_empty()
-            && batching::add_next_read(node, session, (spec, request), self.batch, self.out.len())
+            && batching::add_next(node, session, (spec, request), self.batch, self.out.len())
         {
             self.finish_forwarded(call);
             return Break(Outcome::Replied);

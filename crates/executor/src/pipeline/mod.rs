@@ -185,6 +185,11 @@ impl<'a, F: FrontEnd + ?Sized, const CLUSTERED: bool> Run<'a, F, CLUSTERED> {
             }
             _ => keyed.is_some() && !CLUSTERED,
         };
+        if keyed.is_none()
+            && let Some(payload) = payload.take()
+        {
+            cx.session.payload = payload;
+        }
         if !rerouted {
             cx.batch.partition = prepared.partition;
             *route = cx.reborrow().dispatch((command, *request))?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coterie_protocol::{OwnedRequest, PartitionId, ReplyWriter, Request};
+use coterie_protocol::{OwnedRequest, PartitionId, Request};
 
 use crate::CommandResult;
 use crate::admission::permissions::is_allowed;
@@ -27,7 +27,6 @@ pub fn enqueue(
     out: &mut Vec<u8>,
     batch: &Batch,
 ) -> CommandResult {
-    let resp = session.origin.resp;
     // The queue is shared only while it is executed.
     if batch.routes.is_some()
         && let Some(queue) = &session.queue
@@ -46,7 +45,7 @@ pub fn enqueue(
             queue.selected = database_in(node, request.arg(1)).or(queue.selected);
         }
     }
-    ReplyWriter::new(out, resp).simple("QUEUED");
+    out.extend_from_slice(b"+QUEUED\r\n");
     Ok(())
 }
 
@@ -72,7 +71,7 @@ pub(crate) fn as_one_request(
         && !node.engine.store().has_eventual_databases()
         && !batch.config.redirects()
         && session.tracking.is_none()
-&& session.watched.iter().all(|it| it.database == database)
+        && session.watched.iter().all(|it| it.database == database)
         && session.reply_mode == ReplyMode::On
         && !(queue.failed || queue.commands.is_empty())
         // In a forwarded batch, the leader would log the replies of reads. A large request is not batched anyway.

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use coterie_base::lock::Mutex;
+use smallvec::SmallVec;
 
 use crate::clients::Client;
 
@@ -81,26 +82,7 @@ impl SlowLog {
 
 /// Returns the first arguments of a command, each cut to its first bytes, with a note of what is left out.
 pub fn shorten<'a>(arguments: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Vec<u8>> {
-    let count = arguments.len();
-    let kept = if count > ARGUMENTS_MAX {
-        ARGUMENTS_MAX - 1
-    } else {
-        count
-    };
-    let mut short: Vec<Vec<u8>> = arguments.take(kept).map(shorten_one).collect();
-    if count > kept {
-        short.push(format!("... ({} more arguments)", count - kept).into_bytes());
-    }
-    short
-}
-
-fn shorten_one(argument: &[u8]) -> Vec<u8> {
-    let left_out = argument.len().saturating_sub(ARGUMENT_BYTES_MAX);
-    let mut short = argument[..argument.len() - left_out].to_vec();
-    if left_out > 0 {
-        short.extend_from_slice(format!("... ({left_out} more bytes)").as_bytes());
-    }
-    short
+    PackedArguments::of(arguments).unpack()
 }
 
 /// [Shortened](shorten) arguments in one allocation, for a command that waits. Each follows a byte with its length.
@@ -108,13 +90,27 @@ pub(crate) struct PackedArguments(Box<[u8]>);
 
 impl PackedArguments {
     pub fn of<'a>(arguments: impl ExactSizeIterator<Item = &'a [u8]>) -> Self {
-        let short = shorten(arguments);
-        let mut bytes = Vec::with_capacity(short.iter().map(|it| 1 + it.len()).sum());
-        for argument in short {
-            bytes.push(u8::try_from(argument.len()).expect("it is shortened"));
-            bytes.extend(argument);
+        let count = arguments.len();
+        let kept = match count > ARGUMENTS_MAX {
+            true => ARGUMENTS_MAX - 1,
+            false => count,
+        };
+        let mut bytes = SmallVec::<u8, 256>::new();
+        let mut put = |start: &[u8], note: &str| {
+            bytes.push(u8::try_from(start.len() + note.len()).expect("it is shortened"));
+            bytes.extend_from_slice_copy(start);
+            bytes.extend_from_slice_copy(note.as_bytes());
+        };
+        for argument in arguments.take(kept) {
+            match argument.split_at(argument.len().min(ARGUMENT_BYTES_MAX)) {
+                (whole, []) => put(whole, ""),
+                (start, rest) => put(start, &format!("... ({} more bytes)", rest.len())),
+            }
         }
-        PackedArguments(bytes.into())
+        if count > kept {
+            put(&[], &format!("... ({} more arguments)", count - kept));
+        }
+        PackedArguments(bytes[..].into())
     }
 
     pub fn unpack(&self) -> Vec<Vec<u8>> {

@@ -75,15 +75,15 @@ impl<S: Stream> Connection<S> {
             let limits = limits_of(&self.session, batch);
             let data = (self.node.engine.store(), self.session.origin.database);
             let are_forwarded = || batching::forwards_all(&self.node, &self.session, batch);
-            let count =
-                match window.fill(&mut self.scanner, &self.input, &limits, data, are_forwarded) {
-                    Ok(0) => return Progress::NeedInput,
-                    Ok(count) => count,
-                    Err(error) => {
-                        self.refuse(&error);
-                        return Progress::Close;
-                    }
-                };
+            let first = (&mut self.scanner, self.announced.take());
+            let count = match window.fill(first, &self.input, &limits, data, are_forwarded) {
+                Ok(0) => return Progress::NeedInput,
+                Ok(count) => count,
+                Err(error) => {
+                    self.refuse(&error);
+                    return Progress::Close;
+                }
+            };
             let mut index = 0;
             // After a login or a new setting, the rest is scanned again.
             while index < count && (index == 0 || limits_of(&self.session, batch) == limits) {
@@ -125,7 +125,8 @@ impl<S: Stream> Connection<S> {
         };
         let (done, outcome) = {
             let (mut requests, out) = (Requests::new(), &mut self.output.bytes);
-            requests.extend(window.requests(indices.clone(), &self.scanner, &self.input));
+            let scanned = window.requests(indices.clone(), &self.scanner, &self.input);
+            scanned.for_each(|request| requests.push(request));
             Context::new(&self.node, &mut self.session, out, batch).run(&requests, &mut resp)
         };
         self.session.outstanding.timer.count(done);

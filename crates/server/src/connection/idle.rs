@@ -56,7 +56,7 @@ impl<S: Stream> Connection<S> {
         };
         let mut wait = Wait::begin(
             (&self.node, &origin.client, socket),
-            (&mut self.input, &mut self.output),
+            (&mut self.input, &mut self.announced, &mut self.output),
             reader,
             poll_fn(|context| Poll::Ready(context.waker().clone())).await,
         );

@@ -46,7 +46,7 @@ const QUEUED_REPLY_BYTES: usize = 8 << 20;
 
 /// A batch, and what has become of it so far.
 pub(super) struct ForwardedBatch {
-    pub session: Session,
+    pub session: Box<Session>,
     to: (Arc<Inbound>, CallId),
     out: Vec<u8>,
     cursor: Cursor,
@@ -76,8 +76,8 @@ impl ForwardedBatch {
     /// Takes a call of this many bytes, whose partitions exist.
     pub fn new(
         node: &Node,
-        (call, bytes): (Call<Bytes>, usize),
-        mut session: Session,
+        (call, bytes): (Arc<Call<Bytes>>, usize),
+        mut session: Box<Session>,
         to: (Arc<Inbound>, CallId),
     ) -> Self {
         let (head, items) = (&call.head.execute, &call.items);
@@ -104,7 +104,7 @@ impl ForwardedBatch {
             began: Instant::now(),
             unlocked: None,
             ends: Vec::with_capacity(items.len()),
-            call: Arc::new(call),
+            call,
         };
         ForwardedBatch {
             session,

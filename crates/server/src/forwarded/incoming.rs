@@ -10,13 +10,15 @@ use coterie_protocol::internal::batch::{Call, queue_of};
 use coterie_store::{PREFETCH_KEYS, Prefetch, Store};
 use tokio::sync::mpsc;
 
-/// Longer calls are not decoded twice for a prefetch.
+/// Longer calls are decoded when it is their turn, since most of them have enough keys of their own.
 const SHORT_BYTES: usize = 512;
 
 pub(super) struct Received {
     pub from: Arc<Inbound>,
     pub call: CallId,
     pub body: Bytes,
+    /// Its batch, if that was decoded for a prefetch.
+    pub decoded: Option<Arc<Call<Bytes>>>,
 }
 
 pub(super) struct Incoming {
@@ -46,8 +48,8 @@ impl Incoming {
                 > 1
         {
             self.prefetched
-                .iter()
-                .for_each(|it| announce(node.engine.store(), &it.body));
+                .iter_mut()
+                .for_each(|it| it.decoded = announce(node.engine.store(), &it.body));
             Prefetch::catch_up(node.engine.store());
             self.prefetched.reverse();
         }
@@ -55,15 +57,14 @@ impl Incoming {
     }
 }
 
-/// Notes the keys of a batch with a single request, which has no others to share its waits for memory with.
-fn announce(store: &Store, body: &[u8]) {
-    if body.len() <= SHORT_BYTES
-        && queue_of(body).is_some()
-        && let Ok(call) = Call::decode(body)
-        && call.items.len() == 1
-    {
+/// Decodes a short batch. Notes the keys of a single request, which has no others to share its waits for memory with.
+fn announce(store: &Store, body: &Bytes) -> Option<Arc<Call<Bytes>>> {
+    queue_of(body).filter(|_| body.len() <= SHORT_BYTES)?;
+    let call = Arc::new(Call::decode(body.clone()).ok()?);
+    if call.items.len() == 1 {
         let mut keys = Prefetch::new(store);
         prepare(&mut keys, call.head.execute.database, call.request(0));
         keys.postpone();
     }
+    Some(call)
 }

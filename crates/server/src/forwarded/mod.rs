@@ -101,6 +101,7 @@ impl Executors {
             from: from.clone(),
             call,
             body,
+            decoded: None,
         };
         if sender.try_send(received).is_err() {
             tracing::warn!(peer = %from.node(), "disconnected a node whose requests arrive faster than they are executed");
@@ -150,7 +151,8 @@ struct Dispatcher<'e> {
 impl Dispatcher<'_> {
     async fn run(mut self, mut requests: Incoming) {
         let (node, mut client) = (self.node, None::<(SocketAddr, Arc<Client>)>);
-        while let Some(Received { from, call, body }) = requests.next(node).await {
+        while let Some(received) = requests.next(node).await {
+            let from = &received.from;
             // Small requests may have large replies, so pausing the reader alone does not bound them.
             if !from.room_for_replies().await || !from.is_open() {
                 continue;
@@ -164,51 +166,49 @@ impl Dispatcher<'_> {
                     Origin::of_caller(node, &address.to_string()).client,
                 )
             });
-            if queue_of(&body).is_some() {
-                self.execute_batch(client, body, (from, call), requests.queued())
-                    .await;
-                continue;
-            }
-            let Ok((head, arguments)) = wire::read_execution(&body) else {
-                disconnect_malformed(&from);
-                continue;
-            };
-            await_routes(node, &head).await;
-            let to = (from, call);
-            let Some((place, request)) = self.unwrap(&head, OwnedRequest::new(&arguments), &to)
-            else {
-                continue;
-            };
-            let mut session = session_of(node, client.clone(), &head);
-            session.request.is_relayed = wire::may_be_passed_on(&body);
-            let mut forwarded = Forwarded {
-                session,
-                request,
-                sent_ms: head.sent_ms,
-                place: place.map(|id| (self.places.clone(), id)),
-                to,
-                out: Vec::new(),
-                on_time: None,
-            };
-            match admit(node, &mut forwarded, &head) {
-                Ok(()) => self.execute(forwarded).await,
-                Err(refusal) => forwarded.refuse(&refusal),
+            match queue_of(&received.body) {
+                Some(_) => (self.execute_batch(client, received, requests.queued())).await,
+                None => self.execute_single(client, received).await,
             }
         }
     }
 
+    async fn execute_single(&mut self, client: &Arc<Client>, received: Received) {
+        let (node, body, to) = (self.node, received.body, (received.from, received.call));
+        let Ok((head, arguments)) = wire::read_execution(&body) else {
+            return disconnect_malformed(&to.0);
+        };
+        await_routes(node, &head).await;
+        let Some((place, request)) = self.unwrap(&head, OwnedRequest::new(&arguments), &to) else {
+            return;
+        };
+        let mut session = session_of(node, client.clone(), &head);
+        session.request.is_relayed = wire::may_be_passed_on(&body);
+        let mut forwarded = Forwarded {
+            session,
+            request,
+            sent_ms: head.sent_ms,
+            place: place.map(|id| (self.places.clone(), id)),
+            to,
+            out: Vec::new(),
+            on_time: None,
+        };
+        match admit(node, &mut forwarded, &head) {
+            Ok(()) => self.execute(forwarded).await,
+            Err(refusal) => forwarded.refuse(&refusal),
+        }
+    }
+
     /// Executes a batch before the next one begins, unless it is late.
-    async fn execute_batch(
-        &mut self,
-        client: &Arc<Client>,
-        body: Bytes,
-        to: (Arc<Inbound>, CallId),
-        queued: usize,
-    ) {
-        let (node, from, bytes) = (self.node, to.0.clone(), body.len());
-        let partitions = node.engine.store().layout().count();
-        let is_valid = |call: &Call<Bytes>| call.items.iter().all(|it| it.partition.0 < partitions);
-        let Some(call) = Call::decode(body).ok().filter(is_valid) else {
+    async fn execute_batch(&mut self, client: &Arc<Client>, received: Received, queued: usize) {
+        let (node, from, bytes) = (self.node, received.from, received.body.len());
+        let (partitions, to) = (
+            node.engine.store().layout().count(),
+            (from.clone(), received.call),
+        );
+        let is_valid = |call: &Call<_>| call.items.iter().all(|it| it.partition.0 < partitions);
+        let decode = || Call::decode(received.body).ok().map(Arc::new);
+        let Some(call) = received.decoded.or_else(decode).filter(|it| is_valid(it)) else {
             return disconnect_malformed(&from);
         };
         await_routes(node, &call.head.execute).await;
@@ -362,13 +362,12 @@ impl Dispatcher<'_> {
             }
             Executed::Lost => return,
         }
-        let outstanding = std::mem::take(&mut session.outstanding);
-        let read = outstanding.reads.first().map(|read| read.subject.partition);
+        let read = (session.outstanding.reads.first()).map(|read| read.subject.partition);
         let reply = Reply {
             out,
             ends: None,
-            outstanding,
-            origin: session.origin.clone(),
+            outstanding: session.outstanding,
+            origin: session.origin,
             to,
         };
         let task = self.replies.lock().add(self.node, reply);
@@ -387,7 +386,7 @@ async fn await_routes(node: &Node, head: &ExecuteHead) {
     if let Some(replication) = node.replication()
         && !replication.has_reached(head.epoch)
     {
-        replication.await_epoch(head.epoch).await;
+        Box::pin(replication.await_epoch(head.epoch)).await;
     }
 }
 
@@ -459,9 +458,9 @@ fn proxy_of(node: &Node, from: &Inbound, client: u64) -> Option<Arc<Client>> {
     )
 }
 
-/// Creates the session of a request from the settings that its origin sent.
-fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Session {
-    let mut session = Session::of(Origin {
+/// Creates the session of a request from the settings that its origin sent. Boxed, since it moves along with the request.
+fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Box<Session> {
+    let mut session = Box::new(Session::of(Origin {
         sender: head.sender.clone(),
         database: head.database,
         resp: if head.resp3 {
@@ -478,7 +477,7 @@ fn session_of(node: &Node, client: Arc<Client>, head: &ExecuteHead) -> Session {
             local_reads: head.local,
         },
         ..Origin::new(client)
-    });
+    }));
     let operation = node.replication().zip(head.operation.as_ref());
     session.request.operation = operation.map(|(it, head)| it.received_operation(head));
     if !head.partitions.is_empty() {

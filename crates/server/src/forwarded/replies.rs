@@ -122,16 +122,24 @@ impl Replies {
             && let Some(origin) = replication.peers.find(self.0[0].to.0.node())
             && replication.takes_early_replies(&origin)
         {
-            let is_early = |it: &mut Reply| {
+            let is_early = |it: &Reply| {
                 it.out.len() <= EARLY_BYTES_MAX
                     && !it.outstanding.awaits_messages()
                     && replication.commits_with(&origin, &it.outstanding.barrier)
             };
-            let mut early = Vec::with_capacity(self.0.len());
-            early.extend(self.0.extract_if(.., is_early));
+            let mut early = self.take();
+            self.0.extend(early.extract_if(.., |it| !is_early(it)));
             send_early(node, (replication, &origin), early);
         }
-        send_when_committed(node, Vec::from_iter(self.0.drain(..)));
+        if !self.0.is_empty() {
+            send_when_committed(node, self.take());
+        }
+    }
+
+    /// Takes the replies without moving each, and leaves room for as many.
+    fn take(&mut self) -> Vec<Reply> {
+        let room = Vec::with_capacity(self.0.len());
+        std::mem::replace(&mut self.0, room)
     }
 }
 

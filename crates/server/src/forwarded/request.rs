@@ -47,7 +47,7 @@ const PAUSE_CHECK: Duration = Duration::from_secs(1);
 
 /// A request, and what has become of it so far.
 pub(super) struct Forwarded {
-    pub session: Session,
+    pub session: Box<Session>,
     pub request: OwnedRequest,
     /// When it was sent, in Unix milliseconds; 0 if that does not matter.
     pub sent_ms: u64,
@@ -245,7 +245,7 @@ impl Forwarded {
         node: &Arc<Node>,
         needs: Option<Needs>,
     ) -> Result<Outcome, JoinError> {
-        let lent = (&mut self.session, &mut self.out);
+        let lent = (&mut *self.session, &mut self.out);
         attempt_offloaded(node, lent, (&mut self.request, usize::MAX), needs).await
     }
 

@@ -63,7 +63,7 @@ impl PendingMessages {
             }
         }
         if std::mem::take(&mut self.are_awaited) {
-            node.messages_received().await;
+            Box::pin(node.messages_received()).await;
         }
     }
 }

@@ -317,6 +317,7 @@ fn deliver(
     limit: &OutputBufferLimit,
 ) -> usize {
     let mut message = Push::new(|reply| {
+        reply.reserve(words.iter().map(|word| word.len() + 8).sum::<usize>() + 24);
         reply.push(words.len());
         words.iter().for_each(|word| reply.bulk(word));
     });
