@@ -51,7 +51,10 @@ pub(super) enum Request {
     /// Asks any node for the last positions that are not beyond a bound.
     Locate(Vec<PartitionId>, Position),
     /// Passes an encoded request on to another node.
-    Relay(NodeId, Vec<u8>),
+    Relay(
+        NodeId,
+        #[serde(with = "coterie_store::byte_string")] Vec<u8>,
+    ),
 }
 
 /// The reason why a source ends. It is empty if the targets are reached.

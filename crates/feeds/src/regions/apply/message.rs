@@ -97,5 +97,6 @@ pub(super) struct View {
     pub intents: Vec<(u64, Phase)>,
     /// Whether a transaction of this cluster may still change keys, if only again after a power loss.
     pub is_prepared: bool,
+    #[serde(with = "coterie_store::byte_string")]
     pub staged: Vec<u8>,
 }

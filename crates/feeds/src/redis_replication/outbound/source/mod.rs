@@ -25,9 +25,9 @@ use coterie_rdb::requirement::Requirement;
 use coterie_rdb::tap::{FileEncoder, payload};
 use coterie_replication::Replication;
 use coterie_replication::linearizable::Leader;
-use coterie_store::PartitionGuard;
 use coterie_store::partition::pinned::UnreadableKey;
 use coterie_store::partition::tap::{Broken, Cut, LoadError, Outlet, Snapshot};
+use coterie_store::{PartitionGuard, byte_string};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinError;
 use tokio::time::Instant;
@@ -67,6 +67,7 @@ pub enum Ask {
 pub struct Answer {
     /// Numbers of the partitions that the node answers for, after [`Ask::Open`] and [`Ask::Vouch`].
     pub led: Vec<u16>,
+    #[serde(with = "byte_string")]
     pub bytes: Vec<u8>,
     pub has_more: bool,
     pub tally: Tally,
