@@ -340,7 +340,7 @@ fn transactions_reveal_injected_bugs() {
     is_found_by(
         run_transactions,
         InjectedBug::ForgetsOperation,
-        3,
+        7,
         &["surplus: ledger"],
     );
 }
@@ -354,13 +354,13 @@ fn injected_unsynced_vote() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn injected_worse_copy_leads() {
-    is_found(InjectedBug::WorseCopyLeads, 5, &["lost"]);
+    is_found(InjectedBug::WorseCopyLeads, 3, &["lost"]);
 }
 
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn injected_start_without_changes() {
-    is_found(InjectedBug::StartWithoutChanges, 1, &["lost", "unequal"]);
+    is_found(InjectedBug::StartWithoutChanges, 3, &["lost", "unequal"]);
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn injected_ignores_higher_term() {
 #[test]
 #[ignore = "tests the checkers: tests/run full"]
 fn injected_snapshot_without_chunks() {
-    is_found(InjectedBug::SnapshotWithoutChunks, 1, &["lost", "unequal"]);
+    is_found(InjectedBug::SnapshotWithoutChunks, 4, &["lost", "unequal"]);
 }
 
 #[test]
@@ -434,7 +434,7 @@ fn injected_follower_writes() {
 fn injected_new_set_decides_alone() {
     is_found(
         InjectedBug::NewSetDecidesAlone,
-        9,
+        1,
         &["forgotten", "miscounted"],
     );
 }
@@ -454,7 +454,7 @@ fn injected_follower_expires() {
 #[test]
 fn injected_no_relay() {
     let single_fault: Run = |seed, bug| run(seed * SINGLE_FAULT_EVERY, bug);
-    is_found_by(single_fault, InjectedBug::NoRelay, 21, &["disturbed"]);
+    is_found_by(single_fault, InjectedBug::NoRelay, 25, &["disturbed"]);
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn a_follower_reads_every_acknowledged_write_by_itself() {
         |seed, bug| in_a_layout(seed, bug, World::run_reads_at_followers),
         few_seeds(),
     );
-    is_found(InjectedBug::ReusesReadIndex, 0, &["stale"]);
+    is_found(InjectedBug::ReusesReadIndex, 4, &["stale"]);
 }
 
 #[test]

@@ -105,7 +105,7 @@ fn injected_forgets_staged() {
 
 #[test]
 fn injected_aborts_decided() {
-    is_found_by(promotion, InjectedBug::AbortsDecided, 3, &["torn"]);
+    is_found_by(promotion, InjectedBug::AbortsDecided, 11, &["torn"]);
 }
 
 #[test]

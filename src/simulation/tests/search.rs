@@ -43,6 +43,10 @@ fn lost_writes(seed: u64, bug: Option<InjectedBug>) -> Verdict {
     simulate(seed, bug, || group().run_search_of_lost_writes())
 }
 
+fn backfill(seed: u64, bug: Option<InjectedBug>) -> Verdict {
+    simulate(seed, bug, || group().run_search_during_backfill())
+}
+
 fn group() -> World {
     three_nodes(SHORTEST_TIMEOUT).in_single_layout()
 }
@@ -52,6 +56,7 @@ fn queries_agree_with_a_scan() {
     sweep(random_faults, seeds(quick_or_full(4, 24)));
     sweep(lost_writes, seeds(2));
     sweep(stalled_intents, seeds(2));
+    sweep(backfill, seeds(2));
 }
 
 #[test]
@@ -126,7 +131,7 @@ fn injected_bugs_are_found() {
         (
             random_faults,
             InjectedBug::QueriesBetweenSnapshots,
-            3,
+            39,
             "torn",
         ),
         (
@@ -137,12 +142,7 @@ fn injected_bugs_are_found() {
         ),
         (random_faults, InjectedBug::MissesOwnWrites, 0, "stale"),
         (stalled_intents, InjectedBug::QueriesPastIntents, 1, "stale"),
-        (
-            random_faults,
-            InjectedBug::QueriesDuringBackfill,
-            242,
-            "stale",
-        ),
+        (backfill, InjectedBug::QueriesDuringBackfill, 0, "stale"),
         (
             random_faults,
             InjectedBug::ReusesReadIndex,
@@ -151,8 +151,8 @@ fn injected_bugs_are_found() {
         ),
         (standby, InjectedBug::QueriesDuringCopy, 0, "stale"),
         (eventual, InjectedBug::MergesWithoutMarks, 0, "unequal"),
-        (random_faults, InjectedBug::SkipsColdValues, 11, "diverged"),
-        (random_faults, InjectedBug::TrustsSavedIndex, 4, "diverged"),
+        (random_faults, InjectedBug::SkipsColdValues, 8, "diverged"),
+        (random_faults, InjectedBug::TrustsSavedIndex, 0, "diverged"),
     ];
     std::thread::scope(|scope| {
         for (run, bug, seed, verdict) in bugs {

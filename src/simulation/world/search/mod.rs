@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coterie_base::test_hooks::random_range;
-use coterie_executor::metadata::indexes::{Lexicon, SearchMetadata};
+use coterie_executor::metadata::indexes::{Catalog, Lexicon, SearchMetadata};
 use coterie_executor::node::Node;
 use coterie_executor::node::distributed::Breakpoint;
 use coterie_replication::Task;
@@ -191,6 +191,23 @@ impl World {
         self.restart(leader)?;
         let logs = self.perform(other, clients::read_logs)?;
         clients.model.lock().judge(&logs)?;
+        self.finish()
+    }
+
+    /// The index is created anew over existing documents, and is queried at once.
+    pub fn run_search_during_backfill(mut self) -> Verdict {
+        self.create_index(Source::Hash, true);
+        let [leader, ..] = self.roles()?;
+        self.expect(leader, "HSET doc{a} n 1;HSET doc{b} n 2", "1")?;
+        let count = self.perform(leader, |node| async move {
+            for catalog in [Catalog::default(), Source::Hash.catalog()] {
+                node.put_search_metadata(SearchMetadata::new(catalog, Lexicon::default()));
+            }
+            clients::ask(&node, "FT.SEARCH idx * LIMIT 0 0").await
+        })?;
+        if count != ["2"] {
+            return Err(format!("stale: a new index has {count:?} documents"));
+        }
         self.finish()
     }
 
