@@ -27,8 +27,9 @@ fn the_readme_is_a_first_screen() {
         assert!(lines.iter().any(|line| line == command), "{command}");
     }
     assert!(
-        text(&repository().join(".ci/run")).contains(" cargo test --workspace\n"),
-        "the test command is what CI runs"
+        text(&repository().join(".ci/run"))
+            .contains(" cargo test --workspace -- --exact \"${skips[@]}\"\n"),
+        "the test command is what CI runs, less what tests/subjects.txt leaves out"
     );
 }
 
