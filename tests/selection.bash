@@ -1,12 +1,12 @@
 # Shared by tests/run and .ci/run, after steps.bash: which tests the quick tiers leave out.
 
-# has_changed PATH...: tells whether these or the dependencies differ from the commit in COTERIE_TEST_PASSED, or there is none.
+# has_changed PATH...: tells whether these or what all tests use differ from the commit in COTERIE_TEST_PASSED, or there is none.
 has_changed() {
     local path
     for path; do
         [[ -e $path ]] || fail "Tests are chosen by the path $path, which does not exist."
     done
-    [[ ! -v COTERIE_TEST_PASSED ]] || ! git diff --quiet "$COTERIE_TEST_PASSED" -- Cargo.lock "$@"
+    [[ ! -v COTERIE_TEST_PASSED ]] || ! git diff --quiet "$COTERIE_TEST_PASSED" -- Cargo.lock .cargo tests/harness "$@"
 }
 
 # list TIER [ARGUMENT...]: prints the names of tests.
@@ -60,7 +60,7 @@ choose() {
         ;;
     repetitions) left_out=$(comm -23 - <(echo "$listed") <<<"$all") ;;
     esac
-    echo "The $1 tier leaves out $(wc --words <<<"$left_out") of $(wc --words <<<"$all") tests."
+    echo "The $1 tier leaves out $(wc --words <<<"$left_out") tests."
 }
 
 # skip_left_out: sets `skips` to the arguments of a test program that leave those tests out.

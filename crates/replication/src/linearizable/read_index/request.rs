@@ -113,9 +113,9 @@ impl Replication {
         if state.open_since.is_none() || self.transport.is_stretched() {
             self.request_if_wanted(leader, &mut state);
         }
-        let is_given_up = state.open_since.is_none();
+        let is_over = state.open_since.is_none();
         drop(state);
-        if is_given_up {
+        if is_over {
             self.waiters.marks_moved();
         }
     }
