@@ -96,7 +96,7 @@ pub struct Connection<S> {
     stream: S,
     scanner: Scanner,
     input: BytesMut,
-    /// What [`Window::announce`] has found out about the first request in the input.
+    /// The result of [`Window::announce`] for the first request in the input.
     announced: Option<Prepared>,
     /// Upper bound of the input buffer's memory, in bytes. The buffer's capacity does not count the part that was
     /// consumed already.

@@ -1,4 +1,4 @@
-//! What a leader learns of a peer's replicas: how far they have followed its log, and which of them are out of sync.
+//! Acknowledgements and statuses of a peer's replicas: how far they have followed the log, and which are out of sync.
 
 use std::sync::Arc;
 
